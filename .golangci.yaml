@@ -122,9 +122,78 @@ linters:
             - github.com/sidelock/sidelock/raftnode/events$
             - github.com/sidelock/sidelock/raftnode/locks$
             - github.com/gin-gonic/gin$
+        httpapi/pipeline:
+          files: ["${config-path}/httpapi/pipeline/*.go"]
+          allow:
+            - $gostd
+            - github.com/sidelock/sidelock/api$
+            - github.com/sidelock/sidelock/httpapi/admission$
+            - github.com/sidelock/sidelock/httpapi/apierr$
+            - github.com/sidelock/sidelock/httpapi/bind$
+            - github.com/sidelock/sidelock/httpapi/convert$
+            - github.com/sidelock/sidelock/httpapi/service$
+            - github.com/sidelock/sidelock/internal/budget$
+            - github.com/sidelock/sidelock/lease$
+            - github.com/sidelock/sidelock/raftnode$
+            - github.com/sidelock/sidelock/raftnode/locks$
+        httpapi/bind:
+          files: ["${config-path}/httpapi/bind/*.go"]
+          allow:
+            - $gostd
+            - github.com/sidelock/sidelock/api$
+            - github.com/sidelock/sidelock/httpapi/apierr$
+            - github.com/sidelock/sidelock/httpapi/consul$
+            - github.com/sidelock/sidelock/httpapi/service$
+            - github.com/sidelock/sidelock/lease$
+            - github.com/sidelock/sidelock/raftnode/events$
+            - github.com/sidelock/sidelock/raftnode/locks$
             - github.com/go-json-experiment/json$
-            - github.com/go-json-experiment/json/
-            - golang.org/x/sys/
+            - github.com/go-json-experiment/json/jsontext$
+        httpapi/service:
+          files: ["${config-path}/httpapi/service/*.go"]
+          allow:
+            - $gostd
+            - github.com/sidelock/sidelock/api$
+            - github.com/sidelock/sidelock/httpapi/admission$
+            - github.com/sidelock/sidelock/httpapi/apierr$
+            - github.com/sidelock/sidelock/httpapi/convert$
+            - github.com/sidelock/sidelock/httpapi/keys$
+            - github.com/sidelock/sidelock/internal/alarm$
+            - github.com/sidelock/sidelock/lease$
+            - github.com/sidelock/sidelock/raftnode$
+            - github.com/sidelock/sidelock/raftnode/locks$
+        httpapi/admission:
+          files: ["${config-path}/httpapi/admission/*.go"]
+          allow:
+            - $gostd
+            - github.com/sidelock/sidelock/api$
+            - github.com/sidelock/sidelock/httpapi/apierr$
+            - github.com/sidelock/sidelock/httpapi/keys$
+            - github.com/sidelock/sidelock/httpapi/limits$
+            - github.com/sidelock/sidelock/internal/budget$
+            - github.com/sidelock/sidelock/lease$
+            - github.com/sidelock/sidelock/raftnode$
+        httpapi/apierr:
+          files: ["${config-path}/httpapi/apierr/*.go"]
+          allow:
+            - $gostd
+            - github.com/sidelock/sidelock/api$
+            - github.com/sidelock/sidelock/httpapi/convert$
+            - github.com/sidelock/sidelock/lease$
+            - github.com/sidelock/sidelock/raftnode$
+        httpapi/convert:
+          files: ["${config-path}/httpapi/convert/*.go"]
+          allow:
+            - $gostd
+            - github.com/sidelock/sidelock/api$
+            - github.com/sidelock/sidelock/lease$
+            - github.com/sidelock/sidelock/raftnode$
+            - github.com/sidelock/sidelock/raftnode/locks$
+            - github.com/go-json-experiment/json$
+            - github.com/go-json-experiment/json/jsontext$
+        transport-independent:
+          files: ["${config-path}/httpapi/{admission,service}/*.go"]
+          deny: [{pkg: net/http, desc: HTTP belongs in package httpapi}]
         httpapi/limits:
           files: ["${config-path}/httpapi/limits/*.go"]
           allow:
@@ -146,6 +215,7 @@ linters:
           allow:
             - $gostd
             - github.com/sidelock/sidelock/api$
+            - github.com/sidelock/sidelock/httpapi/admission$
             - github.com/sidelock/sidelock/httpapi/keys$
             - github.com/sidelock/sidelock/internal/poll$
             - github.com/sidelock/sidelock/lease$
@@ -371,7 +441,7 @@ linters:
             - "!${config-path}/*.go"
             - "!${config-path}/{cli,client,examples,lease,server,test,tools}/**"
             - "!${config-path}/{bench,httpapi,metrics,raftnode}/*.go"
-            - "!${config-path}/httpapi/{clientconn,consul,keys,limits}/*.go"
+            - "!${config-path}/httpapi/{admission,apierr,bind,clientconn,consul,convert,keys,limits,pipeline,service}/*.go"
             - "!${config-path}/raftnode/{events,locks}/*.go"
             - "!${config-path}/raftnode/internal/{clusterview,forward,health,membership,recovery,replica,splitbrain}/*.go"
             - "!${config-path}/internal/{bootstrap,peer,peer/mtls,probe,rafttransport,store,store/wal,timerslack}/*.go"

@@ -3228,7 +3228,7 @@ components:
       additionalProperties: false
       required: [id, op]
       properties:
-        id: {type: integer, minimum: 1, description: A unique number for this request. Its response and events carry the same ID.}
+        id: {type: integer, minimum: 1, maximum: 9007199254740991, description: A unique number for this request. Its response and events carry the same ID.}
         op:
           enum: [acquire, hold, resume, renew, release, keepalive, cancel, abandon]
           description: >-
@@ -3287,7 +3287,7 @@ components:
         token: {$ref: '#/components/schemas/Token', description: 'For `release`, the fencing token of the grant.'}
         not_started: {type: boolean, description: 'For `release`, indicates that the round''s job never started.'}
         exit_code: {$ref: '#/components/schemas/ExitCode', description: 'For `release`, the exit code of the round''s job.'}
-        request_id: {type: integer, minimum: 1, description: 'For `cancel` and `abandon`, the `id` of the request to cancel.'}
+        request_id: {type: integer, minimum: 1, maximum: 9007199254740991, description: 'For `cancel` and `abandon`, the `id` of the request to cancel.'}
     PipelineMessage:
       description: >-
         One line that the sidecar sends on a pipeline. It is either a response, which has a `status`, or an `event`

@@ -14,7 +14,7 @@ import (
 	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/client"
 	"github.com/sidelock/sidelock/client/admin"
-	"github.com/sidelock/sidelock/httpapi"
+	"github.com/sidelock/sidelock/httpapi/service"
 )
 
 const restoreHelp = `Merge a backup from FILE, or from standard input, into a running cluster.
@@ -139,13 +139,13 @@ func (r *restoreCommand) readBackup(inv *invocation) (*admin.Backup, error) {
 	}
 	backup, err := admin.ReadBackup(input)
 	if err == nil {
-		err = httpapi.ValidateRestore(nil, backup.LastToken)
+		err = service.ValidateRestore(nil, backup.LastToken)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
 	for i := range backup.Records {
-		if err := httpapi.ValidateRestore(&backup.Records[i], backup.LastToken); err != nil {
+		if err := service.ValidateRestore(&backup.Records[i], backup.LastToken); err != nil {
 			return nil, fmt.Errorf("%s: invalid record %q: %w", name, backup.Records[i].Name, err)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/httpapi"
+	"github.com/sidelock/sidelock/httpapi/admission"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/locks"
 )
@@ -37,12 +38,12 @@ func newRestartedSidecar(t *testing.T) (*sharedSidecar, *atomic.Int64) {
 
 func TestResume_AnotherKeyCameFirst_AllHoldStreamsResume(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const share = httpapi.MaxStreams * 7 / 8 * 3 / 4
+		const share = admission.MaxStreams * 7 / 8 * 3 / 4
 		const resume = "/v1/locks/team-a/hold?lease=" + clientLeaseID
 		s, opened := newRestartedSidecar(t)
 		s.flood(share, greedyKey, "POST", resume)
 		s.flood(httpapi.MaxConnections/2, greedyKey, "GET", "/v1/locks/team-a")
-		s.flood(httpapi.MaxStreams-share, greedyKey, "POST", resume)
+		s.flood(admission.MaxStreams-share, greedyKey, "POST", resume)
 		opened.Store(0)
 		s.flood(share, victimKey, "POST", resume)
 		if got := opened.Load(); got != share {
@@ -53,7 +54,7 @@ func TestResume_AnotherKeyCameFirst_AllHoldStreamsResume(t *testing.T) {
 
 func TestResume_AnotherKeyCameFirst_AllPipelinedHoldsResume(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const share = httpapi.MaxPipelineHolds * 3 / 4
+		const share = admission.MaxPipelineHolds * 3 / 4
 		s, opened := newRestartedSidecar(t)
 		resume := func(key string, count int) int64 {
 			var lines strings.Builder
@@ -63,7 +64,7 @@ func TestResume_AnotherKeyCameFirst_AllPipelinedHoldsResume(t *testing.T) {
 			s.keepPipelineOpen(t, key, lines.String())
 			return opened.Swap(0)
 		}
-		if got := resume(greedyKey, httpapi.MaxPipelineHolds); got == httpapi.MaxPipelineHolds {
+		if got := resume(greedyKey, admission.MaxPipelineHolds); got == admission.MaxPipelineHolds {
 			t.Error("one key got the whole budget")
 		}
 		if got := resume(victimKey, share); got != share {
@@ -98,7 +99,7 @@ func TestPipeline_LargeHold_CountsSeveralTimes(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			s, _ := newRestartedSidecar(t)
 			s.keepPipelineOpen(t, greedyKey, `{"id":1,"lease":"`+clientLeaseID+`",`+tt.fields+"}\n")
-			if got := int(s.api.BudgetUsage()["pipeline_holds"]["team"] * httpapi.MaxPipelineHolds); got != tt.want {
+			if got := int(s.api.BudgetUsage()["pipeline_holds"]["team"] * admission.MaxPipelineHolds); got != tt.want {
 				t.Errorf("%s: the hold counts %d times, want %d", tt.name, got, tt.want)
 			}
 		})
@@ -133,7 +134,7 @@ func TestResume_SlowCluster_LimitsResumesInFlightPerKey(t *testing.T) {
 		if first == count {
 			t.Error("all resumes are in flight concurrently")
 		}
-		if read := int64(s.api.BudgetUsage()["pipeline_holds"]["team"] * httpapi.MaxPipelineHolds); read != first+1 {
+		if read := int64(s.api.BudgetUsage()["pipeline_holds"]["team"] * admission.MaxPipelineHolds); read != first+1 {
 			t.Errorf("%d resumes wait in memory, want 1", read-first)
 		}
 		if got := resume(victimKey, 100); got != 100 {

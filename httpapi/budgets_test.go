@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/httpapi"
+	"github.com/sidelock/sidelock/httpapi/admission"
 	"github.com/sidelock/sidelock/httpapi/consul"
 	"github.com/sidelock/sidelock/httpapi/limits"
 	"github.com/sidelock/sidelock/internal/budget"
@@ -191,7 +192,7 @@ func TestConsulList_Long_ReadsOwnKeysAndStaysWithinReservation(t *testing.T) {
 			}
 		}), 0)
 		w := writeObserver{httptest.NewRecorder(), func(size int) {
-			reserved := s.api.BudgetUsage()["reads"]["team"] * httpapi.ReadBudgetBytes
+			reserved := s.api.BudgetUsage()["reads"]["team"] * admission.ReadBudgetBytes
 			if size > 512<<10 || reserved < values*lease.MaxLockValueBytes {
 				t.Errorf("wrote %d bytes with %.0f reserved", size, reserved)
 			}

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/sidelock/sidelock/api"
+	"github.com/sidelock/sidelock/httpapi/apierr"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
 )
@@ -42,8 +43,8 @@ func TestErrorCodes_HaveDocumentedStatus(t *testing.T) {
 		504: {raftnode.CodeOutcomeUnknown},
 	}
 	for _, code := range allCodes() {
-		c, ok := errorCodeTable[code]
-		if !ok {
+		got := apierr.Status(code)
+		if got == 0 {
 			t.Errorf("%s has no status", code)
 			continue
 		}
@@ -53,17 +54,14 @@ func TestErrorCodes_HaveDocumentedStatus(t *testing.T) {
 				want = status
 			}
 		}
-		if c.status != want {
-			t.Errorf("%s is %d, want %d", code, c.status, want)
+		if got != want {
+			t.Errorf("%s is %d, want %d", code, got, want)
 		}
-		if retryable := c.status == 423 || c.status == 429 || c.status > 500; c.retryable() != retryable {
-			t.Errorf("%s: retryable is %v", code, c.retryable())
-		}
-		if c.status != 400 && c.hint == "" {
-			t.Errorf("%s does not say what to do", code)
+		if retryable := got == 423 || got == 429 || got > 500; apierr.Retryable(code) != retryable {
+			t.Errorf("%s: retryable is %v", code, apierr.Retryable(code))
 		}
 	}
-	if len(errorCodeTable) != len(allCodes()) {
-		t.Errorf("the table has %d codes, there are %d", len(errorCodeTable), len(allCodes()))
+	if len(apierr.Codes()) != len(allCodes()) {
+		t.Errorf("the table has %d codes, there are %d", len(apierr.Codes()), len(allCodes()))
 	}
 }

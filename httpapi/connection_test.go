@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/httpapi"
+	"github.com/sidelock/sidelock/httpapi/admission"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
 	"github.com/sidelock/sidelock/raftnode/locks"
@@ -170,7 +171,7 @@ func TestConnection_SurvivesLargeResponsesAndLongWaits(t *testing.T) {
 			t.Fatal(err)
 		}
 		openAPIChecker(t).Validate(t, r, resp)
-		if n, err := io.Copy(io.Discard, resp.Body); err != nil || n < httpapi.LargeResponseBytes {
+		if n, err := io.Copy(io.Discard, resp.Body); err != nil || n < admission.LargeResponseBytes {
 			t.Fatalf("%d bytes, %v", n, err)
 		}
 	}

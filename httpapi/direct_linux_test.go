@@ -14,6 +14,7 @@ import (
 	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/httpapi"
 	"github.com/sidelock/sidelock/httpapi/clientconn"
+	"github.com/sidelock/sidelock/httpapi/pipeline"
 	"github.com/sidelock/sidelock/internal/socketid"
 	"github.com/sidelock/sidelock/raftnode/locks"
 )
@@ -133,7 +134,7 @@ func TestHold_UnixSocketClosed_ReleasesOnlyIfDirect(t *testing.T) {
 // A client that gets no response to "abandon", for example from a paused sidecar, eventually closes the connection while
 // its work may still run. The sidecar may notice the close before it has processed or even read the request (issue 65).
 func TestPipeline_ClosedRightAfterAbandon_DoesNotRelease(t *testing.T) {
-	for _, backlog := range []int{0, 2 * httpapi.MaxRunningPerPipeline} {
+	for _, backlog := range []int{0, 2 * pipeline.MaxRunning} {
 		t.Run(fmt.Sprint("backlog ", backlog), func(t *testing.T) {
 			t.Chdir(t.TempDir()) // socket paths are limited to about 100 bytes
 			h := newFakeHold(holding)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/httpapi"
+	"github.com/sidelock/sidelock/httpapi/service"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
 	"github.com/sidelock/sidelock/raftnode/events"
@@ -194,7 +195,7 @@ func TestEvents_AllMembersUnreachable_RespondsInTime(t *testing.T) {
 		}, "a", "b", "c", "d", "e")
 		begun := time.Now()
 		w := getEvents(agent)
-		if took := time.Since(begun); took > httpapi.RequestTimeout || w.Code != 503 {
+		if took := time.Since(begun); took > service.Timeout || w.Code != 503 {
 			t.Errorf("%d after %v", w.Code, took)
 		}
 		synctest.Wait()

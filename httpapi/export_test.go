@@ -9,9 +9,6 @@ import (
 	"github.com/sidelock/sidelock/lease"
 )
 
-// RequiredLevel lets tests add parameters and operations of a higher feature level.
-var RequiredLevel = requiredFeatureLevel
-
 // Routes exposes the route table to tests.
 var Routes = routes
 
@@ -20,7 +17,7 @@ var NopRecorder Recorder = nopRecorder{}
 
 // ExhaustBudgets makes another caller take all of the named budgets.
 func (a *API) ExhaustBudgets(names ...string) {
-	for _, b := range a.budgets.all {
+	for _, b := range a.admission.Budgets() {
 		if slices.Contains(names, b.Name()) {
 			b.ForceReserve("other", b.Limit())
 		}
@@ -29,7 +26,9 @@ func (a *API) ExhaustBudgets(names ...string) {
 
 // FillRunQueue takes the caller's share of the slots for yielding the processor.
 func (a *API) FillRunQueue(c budget.Caller) *budget.Reservation {
-	return a.budgets.runQueue.ForceReserve(c, maxYielding*3/4)
+	all := a.admission.Budgets()
+	b := all[slices.IndexFunc(all, func(b *budget.Budget) bool { return b.Name() == "run_queue" })]
+	return b.ForceReserve(c, b.Limit()*3/4)
 }
 
 var codeOf = regexp.MustCompile(`(?m)^\t\w+ +(?:lease\.)?Code += "(\w+)"`)

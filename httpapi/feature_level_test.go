@@ -11,6 +11,7 @@ import (
 
 	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/httpapi"
+	"github.com/sidelock/sidelock/httpapi/service"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/test/support/golden"
 )
@@ -49,10 +50,10 @@ func TestFeatureLevel_EndpointsAndParameters_MatchGolden(t *testing.T) {
 // Older nodes would exit when they reach the log entry.
 func TestFeatureLevel_NewerParameterOrEndpoint_IsRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		httpapi.RequiredLevel["round"], httpapi.RequiredLevel["lock_renew"] = 2, 2
+		service.RequiredFeatureLevel["round"], service.RequiredFeatureLevel["lock_renew"] = 2, 2
 		defer func() {
-			delete(httpapi.RequiredLevel, "round")
-			delete(httpapi.RequiredLevel, "lock_renew")
+			delete(service.RequiredFeatureLevel, "round")
+			delete(service.RequiredFeatureLevel, "lock_renew")
 		}()
 		node := newFakeNode()
 		handler := httpapi.New(httpapi.Config{Node: node}).Handler()

@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/httpapi"
+	"github.com/sidelock/sidelock/httpapi/admission"
 	"github.com/sidelock/sidelock/httpapi/clientconn"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/events"
@@ -39,7 +40,7 @@ type stuckWriter struct {
 }
 
 func (w *stuckWriter) Write(b []byte) (int, error) {
-	if len(b) <= httpapi.LargeResponseBytes {
+	if len(b) <= admission.LargeResponseBytes {
 		return len(b), nil
 	}
 	return 0, w.block(int64(len(b))) // the garbage collector no longer counts b for this writer
@@ -113,7 +114,7 @@ func TestInFlight_SlowReaders_EvictsSlowest(t *testing.T) {
 			done.Go(func() { api.ServeHTTP(w, w.get(target)) })
 			<-w.started
 			synctest.Wait()
-			if now := untaken.Load(); now > httpapi.ResponseBudgetBytes {
+			if now := untaken.Load(); now > admission.ResponseBudgetBytes {
 				t.Fatalf("%d clients have %d unread bytes, which exceeds the budget", i+1, now)
 			}
 		}
@@ -158,9 +159,9 @@ func TestInFlight_EvictedResponsesLinger_ReadsWait(t *testing.T) {
 			done.Go(func() { h.ServeHTTP(w, w.get(target)) })
 			return <-w.started
 		}
-		const enough = 3 * httpapi.ResponseBudgetBytes / size
+		const enough = 3 * admission.ResponseBudgetBytes / size
 		for i := range enough {
-			if now := read([]string{"/v1/locks", "/v1/locks/a"}[i%2]); now > 2*httpapi.ResponseBudgetBytes+2*size {
+			if now := read([]string{"/v1/locks", "/v1/locks/a"}[i%2]); now > 2*admission.ResponseBudgetBytes+2*size {
 				t.Errorf("responses take %d bytes", now)
 			}
 		}
@@ -193,7 +194,7 @@ func TestInFlight_StuckClients_DisconnectImmediately(t *testing.T) {
 					return conn
 				}
 				began := time.Now()
-				for range httpapi.ResponseBudgetBytes / httpapi.LargeResponseBytes {
+				for range admission.ResponseBudgetBytes / admission.LargeResponseBytes {
 					send(request + c.end)
 				}
 				resp, err := http.ReadResponse(bufio.NewReader(send("GET /v1/locks HTTP/1.1\r\nHost: localhost\r\n\r\n")), nil)
@@ -331,7 +332,7 @@ func TestBody_StalledLargeUploads_AreEvicted(t *testing.T) {
 		h := httpapi.New(httpapi.Config{Node: newFakeNode()}).Handler()
 		var all sync.WaitGroup
 		defer all.Wait()
-		for i := range httpapi.RequestBodyBudgetBytes / httpapi.MaxBodyBytes {
+		for i := range admission.RequestBodyBudgetBytes / httpapi.MaxBodyBytes {
 			body, client := io.Pipe()
 			defer client.Close()
 			r := httptest.NewRequest("POST", "http://localhost/v1/locks/a", body)
@@ -388,7 +389,7 @@ func TestState_DisconnectedClientsLinger_StreamsWait(t *testing.T) {
 		for range streams {
 			peak = max(peak, <-inMemory)
 		}
-		if limit := int64(2*httpapi.ResponseBudgetBytes + 1<<20); peak > limit {
+		if limit := int64(2*admission.ResponseBudgetBytes + 1<<20); peak > limit {
 			t.Errorf("unsent frames took %d MiB, want at most %d MiB", peak>>20, limit>>20)
 		}
 		disconnectAll(clients)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/httpapi"
+	"github.com/sidelock/sidelock/httpapi/pipeline"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/locks"
 )
@@ -164,10 +165,10 @@ func TestPipeline_Backpressure_DoesNotCountAsSilence(t *testing.T) {
 			return respond(c)
 		}
 		release := `{"id":2,"op":"release","name":"b","lease":"` + clientLeaseID + `b"}`
-		f.send(strings.Repeat(release+"\n", httpapi.MaxRunningPerPipeline) + release)
+		f.send(strings.Repeat(release+"\n", pipeline.MaxRunning) + release)
 		f.wantOpenFor(time.Minute)
 		close(unblock)
-		for range httpapi.MaxRunningPerPipeline + 1 {
+		for range pipeline.MaxRunning + 1 {
 			f.nextMessage()
 		}
 		f.wantClosedAfter(14990 * time.Millisecond)

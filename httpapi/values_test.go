@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/httpapi"
+	"github.com/sidelock/sidelock/httpapi/admission"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/locks"
 )
@@ -135,7 +136,7 @@ func testManyValues(t *testing.T, path, parameter string, rejectStatus int) {
 			return grantedResult(c), nil
 		}
 		h := httpapi.New(httpapi.Config{Node: node}).Handler()
-		const share = httpapi.ValueWriteBudgetBytes / httpapi.MaxBodyBytes * 3 / 4
+		const share = admission.ValueWriteBudgetBytes / httpapi.MaxBodyBytes * 3 / 4
 		codes := make(chan int, 2*share)
 		for range cap(codes) {
 			go func() {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/httpapi"
+	"github.com/sidelock/sidelock/httpapi/admission"
 	"github.com/sidelock/sidelock/httpapi/keys"
 	"github.com/sidelock/sidelock/httpapi/limits"
 	"github.com/sidelock/sidelock/internal/alarm"
@@ -56,13 +57,13 @@ func (g gaugeSource) read() metrics.Gauges {
 		Holds:                       metrics.HoldCounts(g.node.HoldCounts()),
 		BudgetUsage:                 g.api.BudgetUsage(),
 		OpenStreams:                 g.api.OpenStreams(),
-		MaxStreams:                  httpapi.MaxStreams,
+		MaxStreams:                  admission.MaxStreams,
 		PipelineRequestsInFlight:    running,
-		MaxPipelineRequestsInFlight: httpapi.MaxPipelineRunningRequests,
+		MaxPipelineRequestsInFlight: admission.MaxPipelineRunningRequests,
 		PipelineRequestsWaiting:     waiting,
-		MaxPipelineRequestsWaiting:  httpapi.MaxPipelineWaitingRequests,
+		MaxPipelineRequestsWaiting:  admission.MaxPipelineWaitingRequests,
 		PipelineLocksHeld:           held,
-		MaxPipelineLocksHeld:        httpapi.MaxPipelineHolds,
+		MaxPipelineLocksHeld:        admission.MaxPipelineHolds,
 		Connections:                 g.clientConnLimit.OpenCount(),
 		MaxConnections:              g.maxConns,
 		Leases:                      counts.Leases,

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sidelock/sidelock/httpapi"
+	"github.com/sidelock/sidelock/httpapi/service"
 	"github.com/sidelock/sidelock/test/support/testcluster"
 	"github.com/sidelock/sidelock/test/support/testenv"
 )
@@ -193,7 +193,7 @@ func TestHold_ReaderScriptKilled_ReleasesAtNextFrame(t *testing.T) {
 		t.Fatal(err)
 	}
 	next := waiting.Await(testenv.Timeout, "held")
-	nextFrameAt := killed.Add(httpapi.HoldKeepAliveInterval)
+	nextFrameAt := killed.Add(service.HoldKeepAliveInterval)
 	wantPrompt(t, g, term, nextFrameAt, next.ReceivedAt, "the grant after the frame that a dead script did not read")
 }
 

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sidelock/sidelock/httpapi"
+	"github.com/sidelock/sidelock/httpapi/service"
 	"github.com/sidelock/sidelock/test/support/testcluster"
 	"github.com/sidelock/sidelock/test/support/testenv"
 )
@@ -28,7 +28,7 @@ const (
 // bystanderTTL returns the TTL of the bystanders' locks. Only an idle machine guarantees renewals within the default.
 func bystanderTTL() string {
 	if testenv.Timing() {
-		return httpapi.DefaultTTL.String()
+		return service.DefaultTTL.String()
 	}
 	return time.Hour.String()
 }

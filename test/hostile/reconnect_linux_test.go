@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/client"
-	"github.com/sidelock/sidelock/httpapi"
+	"github.com/sidelock/sidelock/httpapi/service"
 	"github.com/sidelock/sidelock/test/support/testca"
 	"github.com/sidelock/sidelock/test/support/testcluster"
 	"github.com/sidelock/sidelock/test/support/testenv"
@@ -52,7 +52,7 @@ func TestCrowd_ReconnectWithTLS_OtherKeyKeepsHolds(t *testing.T) {
 			startCrowds(t, crowds)
 			<-time.After(crowdDuration / 2)
 			holder.breakConnections()
-			<-time.After(httpapi.DefaultTTL)
+			<-time.After(service.DefaultTTL)
 
 			lost := holder.lost.Load()
 			peak := n.PeakMemory()

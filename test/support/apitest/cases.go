@@ -120,7 +120,6 @@ func numberCases() []Case {
 		badRequestCase("limit and mode", formRequest("POST", lockPath, "limit=1&mode=exclusive"), "invalid_limit"),
 		badRequestCase("page size of an election list", get("/v1/elections?page_size=1001"), "invalid_request"),
 		badRequestCase("token of a holder", get(holderPath+"x"), "invalid_token"),
-		badRequestCase("token of a forced release", formRequest("DELETE", lockPath+"/holders/0", "message=x"), "invalid_token"),
 		badRequestCase("quorum is yes", get("/readyz?quorum=yes"), "invalid_request"),
 		badRequestCase("quorum is empty", get("/readyz?quorum="), "invalid_request"),
 	)
@@ -179,11 +178,7 @@ func textCases() []Case {
 		badRequestCase("prefix with a newline", get("/v1/locks?prefix=a%0A"), "invalid_name"),
 		badRequestCase("prefix too long", get("/v1/locks?prefix="+strings.Repeat("a", 256)), "invalid_name"),
 		badRequestCase("after with NUL", get("/v1/elections?after=%00"), "invalid_name"),
-		badRequestCase("reason is empty", formRequest("DELETE", holderPath, "message="), "invalid_message"),
-		badRequestCase("reason is too long", formRequest("DELETE", holderPath, "message="+strings.Repeat("r", 257)), "invalid_message"),
-		badRequestCase("immediate is maybe", formRequest("DELETE", holderPath, "message=x&immediate=maybe"), "invalid_request"),
 		badRequestCase("unused is maybe", formRequest("DELETE", lockPath, "not_started=maybe"), "invalid_request"),
-		badRequestCase("unused forced release", formRequest("DELETE", holderPath, "message=x&not_started=true"), "invalid_request"),
 	)
 }
 
@@ -318,7 +313,6 @@ func jsonTypeCases() []Case {
 		bad(`{"mode":true}`, "invalid_mode"), bad(`{"round":60}`, "invalid_round"),
 		badRequestCase("JSON type: token is a string", jsonRequest("DELETE", lockPath, `{"token":"5","lease":"`+SecretLeaseID+`"}`), "invalid_token"),
 		badRequestCase("JSON type: token beyond doubles", jsonRequest("DELETE", lockPath, `{"token":9007199254740993,"lease":"`+SecretLeaseID+`"}`), "invalid_token"),
-		badRequestCase("JSON type: immediate is a number", jsonRequest("DELETE", holderPath, `{"message":"x","immediate":1}`), "invalid_request"),
 		badRequestCase("JSON type: value is a number", jsonRequest("POST", campaignPath, `{"value":5}`), "invalid_value"),
 	}
 }

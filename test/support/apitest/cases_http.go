@@ -143,7 +143,7 @@ func pathCases() []Case {
 		Case{Name: "removal of what is no ID", RawRequest: rawRequest("DELETE", "/v1/cluster/members/%00", ""), WantStatus: 403,
 			WantCode: "forbidden"},
 		Case{Name: "removal with a parameter", RawRequest: formRequest("DELETE", "/v1/cluster/members/n_nobody", "message=gone"),
-			WantStatus: 400, WantCode: "invalid_request"},
+			WantStatus: 403, WantCode: "forbidden"},
 		Case{Name: "HEAD is rejected like GET", RawRequest: rawRequest("HEAD", "/v1/locks/%01a", ""), WantStatus: 400,
 			WantCode: "not JSON: unexpected end of JSON input"},
 	)

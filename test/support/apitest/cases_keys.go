@@ -48,10 +48,24 @@ func bearer(key string) string { return "Authorization: Bearer " + key }
 func AuthCases() []Case {
 	var all []Case
 	for _, group := range [][]Case{publicEndpointCases(), missingKeyCases(), invalidKeyCases(), missingVerbCases(), outOfScopeCases(),
-		inScopeCases(), preAuthCases(), consulTokenCases()} {
+		inScopeCases(), preAuthCases(), consulTokenCases(), invalidAdminInputCases()} {
 		all = append(all, group...)
 	}
 	return all
+}
+
+// invalidAdminInputCases need a key, because other callers are rejected before their parameters are read.
+func invalidAdminInputCases() []Case {
+	admin := bearer(AdminKey)
+	return []Case{
+		badRequestCase("token of a forced release", formRequest("DELETE", lockPath+"/holders/0", "message=x", admin), "invalid_token"),
+		badRequestCase("reason is empty", formRequest("DELETE", holderPath, "message=", admin), "invalid_message"),
+		badRequestCase("reason is too long", formRequest("DELETE", holderPath, "message="+strings.Repeat("r", 257), admin), "invalid_message"),
+		badRequestCase("immediate is maybe", formRequest("DELETE", holderPath, "message=x&immediate=maybe", admin), "invalid_request"),
+		badRequestCase("unused forced release", formRequest("DELETE", holderPath, "message=x&not_started=true", admin), "invalid_request"),
+		badRequestCase("JSON type: immediate is a number", rawRequest("DELETE", holderPath, `{"message":"x","immediate":1}`, jsonHeader, admin), "invalid_request"),
+		badRequestCase("removal with a parameter", formRequest("DELETE", "/v1/cluster/members/n_nobody", "message=gone", admin), "invalid_request"),
+	}
 }
 
 func publicEndpointCases() []Case {

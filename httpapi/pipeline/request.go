@@ -1,4 +1,4 @@
-package httpapi
+package pipeline
 
 import (
 	"bufio"
@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"reflect"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -24,15 +23,15 @@ import (
 )
 
 const (
-	// maxPipelineLineBytes is the maximum size of one pipelined request.
-	maxPipelineLineBytes = 16 << 10
+	// maxLineBytes is the maximum size of one pipelined request.
+	maxLineBytes = 16 << 10
 	// A pipeline yields the CPU to other goroutines whenever it has read this many bytes, with a minimum for each line.
-	pipelineBytesPerYield = 4 << 10
-	minYieldBytesPerLine  = pipelineBytesPerYield / 16
+	bytesPerYield        = 4 << 10
+	minYieldBytesPerLine = bytesPerYield / 16
 )
 
-// pipelineLine has the parameters of all pipeline operations, because "op" may be the last member of a line.
-type pipelineLine struct {
+// requestLine has the parameters of all pipeline operations, because "op" may be the last member of a line.
+type requestLine struct {
 	ID       uint64 `param:"id"`
 	Op       string `param:"op"`
 	Resource string `param:"name"` // becomes Name, which the endpoints take from the path
@@ -44,35 +43,34 @@ type pipelineLine struct {
 }
 
 // Validate checks the combination of parameters.
-func (l *pipelineLine) Validate() *problem {
+func (l *requestLine) Validate() *apierr.Problem {
 	return cmp.Or(l.ClaimRequest.Validate(), l.ReleaseOptions.Validate())
 }
 
-var lineSchema = bind.NewSchema(reflect.TypeFor[pipelineLine](), parameters)
+// LineSchema describes the parameters that a line can have.
+var LineSchema = bind.SchemaFor[requestLine]()
 
-// accepts returns the parameters of a request struct, which may be nil, together with "id", "op" and the given names.
-func accepts(request any, names ...string) bind.Set {
-	if request != nil {
-		names = append(names, bind.NewSchema(reflect.TypeOf(request), parameters).Names()...)
-	}
-	return lineSchema.Subset(append(names, "id", "op")...)
+// accepts returns the parameters of the request struct T, together with "id", "op" and the given names.
+func accepts[T any](names ...string) bind.Set {
+	names = append(names, bind.SchemaFor[T]().Names()...)
+	return LineSchema.Subset(append(names, "id", "op")...)
 }
 
-// pipelineRequest is one request within a pipeline, decoded from one line of the body.
-type pipelineRequest struct {
+// request is one request within a pipeline, decoded from one line of the body.
+type request struct {
 	service.Call
-	line             pipelineLine
+	line             requestLine
 	given            bind.Set // the parameters in the line
 	startTime        time.Time
 	lineNumber       int // line of the body that contained the request
-	operation        *pipelineOperation
-	resourceKind     *resourceKind    // locks or elections
+	operation        *operation
 	concurrencyClass concurrencyClass // selects the limit that applies while it runs
 	acquireAttemptID uint64           // identifies an acquire request
-	problem          *problem
+	problem          *apierr.Problem
 	// waitLimitProblem is set if this hold request may not join a queue because too many requests are already waiting.
 	// The request still tries to get the lock, and fails with this problem if the lock is not free.
-	waitLimitProblem *problem
+	waitLimitProblem *apierr.Problem
+	resumeMemory     *budget.Reservation // held while a resume is in progress
 	result           locks.TimedResult
 	cancelWait       chan struct{} // closed to cancel a blocking acquire; nil for other requests
 	abandoned        atomic.Bool   // the client has sent "abandon", so the lock must not be released
@@ -86,7 +84,7 @@ type pipelineRequest struct {
 	hasResult         bool                // the fields result, problem and hold have been set
 
 	// These fields apply to holds and are owned by the handler goroutine.
-	hold             *clientHold
+	hold             *service.Hold
 	canceled         bool          // the client has canceled the request
 	validUntil       time.Duration // boot clock time until which the client may rely on the lock
 	validityReported bool          // a keepalive response has listed the hold
@@ -94,61 +92,90 @@ type pipelineRequest struct {
 	maxHoldTimer     *time.Timer   // nil until a hold with max_hold is granted
 }
 
-// pipelineOperation describes an operation that a pipelined request can name in its "op" field.
-type pipelineOperation struct {
+// operation describes an operation that a pipelined request can name in its "op" field.
+type operation struct {
 	concurrencyClass concurrencyClass
-	operationID      string                                     // of the equivalent endpoint, for metrics
-	params           bind.Set                                   // the accepted parameters
-	start            func(*pipeline, *pipelineRequest) *problem // nil if the operation only needs a response
-	respond          func(*pipeline, *pipelineRequest)          // writes the success response; nil for holds
+	operationID      string                                    // of the equivalent endpoint, for metrics
+	params           bind.Set                                  // the accepted parameters
+	start            func(*pipeline, *request) *apierr.Problem // nil if the operation only needs a response
+	respond          func(*pipeline, *request)                 // writes the success response; nil for holds
 }
 
-var pipelineOperations = map[string]*pipelineOperation{
+var operations = map[string]*operation{
 	"acquire": {
-		classAcquire, "lock_acquire", accepts(service.AcquireRequest{}, "kind", "name", "names"),
-		(*pipeline).startAcquire, (*pipeline).respondWithGrant,
+		concurrencyClass: classAcquire,
+		operationID:      "lock_acquire",
+		params:           accepts[service.AcquireRequest]("kind", "name", "names"),
+		start:            (*pipeline).startAcquire,
+		respond:          (*pipeline).respondWithGrant,
 	},
 	"hold": {
-		classAcquire, "lock_hold", accepts(service.ClaimRequest{}, "name", "max_silence", "max_hold"),
-		(*pipeline).startHold, nil,
+		concurrencyClass: classAcquire,
+		operationID:      "lock_hold",
+		params:           accepts[service.ClaimRequest]("name", "max_silence", "max_hold"),
+		start:            (*pipeline).startHold,
 	},
 	"resume": {
-		classResume, "lock_hold", accepts(nil, "kind", "name", "names", "lease", "owner", "max_silence", "max_hold"),
-		(*pipeline).addToResumeBatch, nil,
+		concurrencyClass: classResume,
+		operationID:      "lock_hold",
+		params:           accepts[struct{}]("kind", "name", "names", "lease", "owner", "max_silence", "max_hold"),
+		start:            (*pipeline).addToResumeBatch,
 	},
 	"renew": {
-		classRenewOrRelease, "lock_renew", accepts(service.RenewRequest{}, "kind", "name"),
-		(*pipeline).startRenew, (*pipeline).respondWithGrant,
+		concurrencyClass: classRenewOrRelease,
+		operationID:      "lock_renew",
+		params:           accepts[service.RenewRequest]("kind", "name"),
+		start:            (*pipeline).startRenew,
+		respond:          (*pipeline).respondWithGrant,
 	},
 	"release": {
-		classRenewOrRelease, "lock_release", accepts(service.ReleaseRequest{}, "kind", "name"),
-		(*pipeline).startRelease, (*pipeline).respondToRelease,
+		concurrencyClass: classRenewOrRelease,
+		operationID:      "lock_release",
+		params:           accepts[service.ReleaseRequest]("kind", "name"),
+		start:            (*pipeline).startRelease,
+		respond:          (*pipeline).respondToRelease,
 	},
-	"keepalive": {classNoCommand, opPipeline, accepts(nil), nil, (*pipeline).respondToKeepAlive},
-	"cancel":    {classNoCommand, opPipeline, accepts(nil, "request_id"), nil, (*pipeline).respondToCancel},
-	"abandon":   {classNoCommand, opPipeline, accepts(nil, "request_id"), nil, (*pipeline).respondToCancel},
+	"keepalive": {
+		concurrencyClass: classNoCommand,
+		operationID:      OperationID,
+		params:           accepts[struct{}](),
+		respond:          (*pipeline).respondToKeepAlive,
+	},
+	"cancel": {
+		concurrencyClass: classNoCommand,
+		operationID:      OperationID,
+		params:           accepts[struct{}]("request_id"),
+		respond:          (*pipeline).respondToCancel,
+	},
+	"abandon": {
+		concurrencyClass: classNoCommand,
+		operationID:      OperationID,
+		params:           accepts[struct{}]("request_id"),
+		respond:          (*pipeline).respondToCancel,
+	},
 }
 
-const opPipeline = "pipeline"
+// OperationID names a pipeline in metrics and logs, as well as those of its requests that have no equivalent endpoint.
+const OperationID = "pipeline"
 
 // unknownOperation is the placeholder for a request that does not name a valid operation.
-var unknownOperation = &pipelineOperation{operationID: opPipeline}
+var unknownOperation = &operation{operationID: OperationID}
 
 // readRequests reads the body line by line and starts a request for each line. It returns when the body is exhausted
 // or a read fails. Once the pipeline has stopped, no further request is started, but an "abandon" still takes effect.
 func (p *pipeline) readRequests(body io.Reader) error {
-	in := bufio.NewReaderSize(body, maxPipelineLineBytes)
+	in := bufio.NewReaderSize(body, maxLineBytes)
 	defer p.submitResumeBatch()
 	stopped := false
 	for count := 1; ; count++ {
 		line, err := in.ReadSlice('\n')
-		if p.bytesSinceYield += max(len(line), minYieldBytesPerLine); p.bytesSinceYield >= pipelineBytesPerYield {
-			p.req.api.budgets.yield(p.req.Account)
+		if p.bytesSinceYield += max(len(line), minYieldBytesPerLine); p.bytesSinceYield >= bytesPerYield {
+			p.Admission.Yield(p.caller.Ticket.Caller())
 			p.bytesSinceYield = 0
 		}
 		tooLong := errors.Is(err, bufio.ErrBufferFull)
 		for errors.Is(err, bufio.ErrBufferFull) {
-			p.req.api.budgets.yield(p.req.Account)
+			p.Admission.Yield(p.caller.Ticket.Caller())
 			_, err = in.ReadSlice('\n')
 		}
 		if err != nil && err != io.EOF {
@@ -160,8 +187,8 @@ func (p *pipeline) readRequests(body io.Reader) error {
 				p.markAbandoned(late.RequestID)
 			}
 		} else if len(line) > 0 {
-			p.req.api.holderThrottle.admit(p.ctx, p.req.Account)
-			p.req.ticket.chargeThrottle(len(line))
+			p.caller.Ticket.ThrottleHolder(p.ctx)
+			p.caller.Ticket.ChargeThrottle(len(line))
 			stopped = !p.startRequest(count, line, tooLong)
 		}
 		if ahead, _ := in.Peek(in.Buffered()); !bytes.Contains(ahead, []byte("\n")) {
@@ -175,22 +202,21 @@ func (p *pipeline) readRequests(body io.Reader) error {
 
 // startRequest parses one line and starts its request. It returns false if the pipeline has stopped.
 func (p *pipeline) startRequest(seq int, line []byte, tooLong bool) bool {
-	p.req.api.recorder.RecordPipelineRequest()
-	pr := &pipelineRequest{
-		Call:         service.Call{Caller: p.req.Caller, Op: opPipeline},
-		startTime:    time.Now(),
-		lineNumber:   seq,
-		operation:    unknownOperation,
-		resourceKind: lockKind,
+	p.Recorder.RecordPipelineRequest()
+	pr := &request{
+		Call:       service.Call{Caller: p.caller, Op: OperationID},
+		startTime:  time.Now(),
+		lineNumber: seq,
+		operation:  unknownOperation,
 	}
-	var prob *problem
+	var prob *apierr.Problem
 	if tooLong {
-		prob = &problem{
+		prob = &apierr.Problem{
 			Code:   api.CodeBodyTooLarge,
-			Detail: fmt.Sprintf("request was not applied: a pipelined request must not exceed %d bytes", maxPipelineLineBytes),
+			Detail: fmt.Sprintf("request was not applied: a pipelined request must not exceed %d bytes", maxLineBytes),
 		}
 	} else {
-		prob = pr.parseLine(p.req.api, line)
+		prob = pr.parseLine(p.Service, line)
 	}
 	if prob == nil && pr.line.Op == "abandon" {
 		p.markAbandoned(pr.line.RequestID)
@@ -204,7 +230,7 @@ func (p *pipeline) startRequest(seq int, line []byte, tooLong bool) bool {
 	stopped := p.rejectsNewRequests
 	p.mu.Unlock()
 	if stopped {
-		prob = &problem{Code: raftnode.CodeDraining} // sent only if this sidecar is shutting down
+		prob = &apierr.Problem{Code: raftnode.CodeDraining} // sent only if this sidecar is shutting down
 	}
 	if prob == nil && pr.operation.start != nil {
 		if prob = pr.operation.start(p, pr); prob == nil {
@@ -219,24 +245,24 @@ func (p *pipeline) startRequest(seq int, line []byte, tooLong bool) bool {
 	return !stopped
 }
 
-func (pr *pipelineRequest) parseLine(a *API, line []byte) (p *problem) {
-	if pr.given, p = lineSchema.JSON(line, &pr.line); p != nil {
+func (pr *request) parseLine(s *service.Service, line []byte) (p *apierr.Problem) {
+	if pr.given, p = LineSchema.JSON(line, &pr.line); p != nil {
 		if pr.line.ID == 0 { // the ID may follow the invalid field
 			var whole struct{ ID uint64 }
 			_ = json.Unmarshal(line, &whole)
-			pr.line.ID = min(whole.ID, MaxSafeJSONInteger)
+			pr.line.ID = min(whole.ID, bind.MaxSafeJSONInteger)
 		}
 		return p
 	}
-	operation, known := pipelineOperations[pr.line.Op]
+	op, known := operations[pr.line.Op]
 	switch {
 	case pr.line.ID == 0:
 		return apierr.InvalidRequest("id", "id is required and must be a positive integer; the response carries the same id")
 	case !known:
 		return apierr.InvalidRequest("op", "op must be one of acquire, hold, resume, renew, release, keepalive, cancel or abandon")
 	}
-	pr.operation = operation
-	if p := a.requireFeatureLevel("", pr.given.Names); p != nil {
+	pr.operation = op
+	if p := s.CheckFeatureLevel("", pr.given.Names); p != nil {
 		return p
 	}
 	return pr.validateParams()
@@ -244,7 +270,7 @@ func (pr *pipelineRequest) parseLine(a *API, line []byte) (p *problem) {
 
 // validateParams validates the parameters against the requested operation. It rejects parameters that the operation
 // does not accept, and names that the caller's API key may not access.
-func (pr *pipelineRequest) validateParams() *problem {
+func (pr *request) validateParams() *apierr.Problem {
 	line, allowed := &pr.line, pr.operation.params
 	if !pr.given.Within(allowed) {
 		return apierr.InvalidRequest("", "this operation accepts only %s", strings.Join(allowed.Names(), ", "))
@@ -253,8 +279,8 @@ func (pr *pipelineRequest) validateParams() *problem {
 		return nil
 	}
 	line.Name = line.Resource
-	pr.resourceKind = resourceKindOf(line.Kind)
-	switch election := pr.resourceKind == electionKind; {
+	line.Kind = cmp.Or(line.Kind, lease.KindLock)
+	switch election := pr.line.Kind == lease.KindElection; {
 	case election && (line.Names != nil || line.Limit != 0 || line.Mode != 0 || line.Round != ""):
 		return apierr.InvalidRequest("kind", "election requests do not accept names, limit, mode or round")
 	case election && line.Op == "acquire":
@@ -266,7 +292,7 @@ func (pr *pipelineRequest) validateParams() *problem {
 	case len(line.Names) > 0 && line.Name != "":
 		return apierr.InvalidRequest("names", "pass name or names, not both")
 	case len(line.Names) > 0:
-		if p := pr.CheckMultiLock(line.Names, line.Wait); p != nil {
+		if p := pr.CheckMultiLock(line.Names, line.Wait.Val); p != nil {
 			return p
 		}
 		line.Name = line.Names[0]
@@ -278,42 +304,42 @@ func (pr *pipelineRequest) validateParams() *problem {
 }
 
 // startAcquire starts an acquire request. If the request may wait for the lock, it runs in its own goroutine.
-func (p *pipeline) startAcquire(pr *pipelineRequest) *problem {
-	c := p.service.ClaimCommand(&pr.Call, &pr.line.ClaimRequest)
+func (p *pipeline) startAcquire(pr *request) *apierr.Problem {
+	c := p.Service.ClaimCommand(&pr.Call, &pr.line.ClaimRequest)
 	pr.acquireAttemptID = c.AcquireAttemptID
-	if !pr.line.Blocks() {
-		return p.service.Start(p.ctx, &pr.Call, c, p.completer(pr))
+	if pr.line.Wait.Val == 0 {
+		return p.Service.Start(p.ctx, &pr.Call, c, p.completer(pr))
 	}
 	pr.cancelWait = make(chan struct{})
-	if prob := p.trackWaitingOrHolding(pr, p.req.api.budgets.pipelineWaiting); prob != nil {
+	if prob := p.trackWaitingOrHolding(pr, p.Admission.PipelineWaiting); prob != nil {
 		return prob
 	}
-	p.releaseRunningSlots([]*pipelineRequest{pr}) // let other requests run while this one waits
-	return p.service.StartWaiting(p.ctx, &pr.Call, c, pr.line.Wait, pr.cancelWait, p.completer(pr))
+	p.releaseRunningSlots([]*request{pr}) // let other requests run while this one waits
+	return p.Service.StartWaiting(p.ctx, &pr.Call, c, pr.line.Wait.Val, pr.cancelWait, p.completer(pr))
 }
 
-func (p *pipeline) startRenew(pr *pipelineRequest) *problem {
+func (p *pipeline) startRenew(pr *request) *apierr.Problem {
 	in := service.RenewRequest{Name: pr.line.Name, Lease: pr.line.Lease}
-	c, prob := in.Command(pr.resourceKind.leaseKind)
+	c, prob := in.Command(pr.line.Kind)
 	if prob != nil {
 		return prob
 	}
-	return p.service.Start(p.ctx, &pr.Call, c, p.completer(pr))
+	return p.Service.Start(p.ctx, &pr.Call, c, p.completer(pr))
 }
 
-func (p *pipeline) startRelease(pr *pipelineRequest) *problem {
+func (p *pipeline) startRelease(pr *request) *apierr.Problem {
 	in := service.ReleaseRequest{Name: pr.line.Name, Lease: pr.line.Lease, ReleaseOptions: pr.line.ReleaseOptions}
-	c, prob := in.Command(pr.resourceKind.leaseKind)
+	c, prob := in.Command(pr.line.Kind)
 	if prob != nil {
 		return prob
 	}
-	return p.service.Start(p.ctx, &pr.Call, c, p.completer(pr))
+	return p.Service.Start(p.ctx, &pr.Call, c, p.completer(pr))
 }
 
 // completer returns the function that records the outcome of a command that creates no hold.
-func (p *pipeline) completer(pr *pipelineRequest) func(locks.TimedResult, error) {
+func (p *pipeline) completer(pr *request) func(locks.TimedResult, error) {
 	return func(out locks.TimedResult, err error) {
-		if pr.problem = p.service.Finish(p.req.httpReq.Context(), &pr.Call, &out, err); pr.problem == nil {
+		if pr.problem = p.Service.Finish(p.connCtx, &pr.Call, &out, err); pr.problem == nil {
 			pr.result = out
 		}
 		p.enqueueCompleted(pr)
@@ -321,9 +347,8 @@ func (p *pipeline) completer(pr *pipelineRequest) func(locks.TimedResult, error)
 }
 
 // recordHoldOutcome records the outcome of a hold request.
-func (p *pipeline) recordHoldOutcome(pr *pipelineRequest, h locks.Hold, out *locks.TimedResult, err error) {
-	pr.MayReconnect = clientMayReconnect(p.req.httpReq, pr.given.Has("lease"))
-	if pr.hold, pr.problem = newClientHold(p.req, &pr.Call, h, out, err); pr.problem == nil {
+func (p *pipeline) recordHoldOutcome(pr *request, h locks.Hold, out *locks.TimedResult, err error) {
+	if pr.hold, pr.problem = p.Service.FinishHold(p.connCtx, &pr.Call, h, out, err); pr.problem == nil {
 		pr.result = *out
 		h.SetSilenceSource(p.body.silence)
 	} else if pr.problem.Code == lease.LockHeld && pr.waitLimitProblem != nil {
@@ -333,33 +358,33 @@ func (p *pipeline) recordHoldOutcome(pr *pipelineRequest, h locks.Hold, out *loc
 }
 
 // startHold starts a hold. Without a wait parameter, the hold waits indefinitely.
-func (p *pipeline) startHold(pr *pipelineRequest) *problem {
+func (p *pipeline) startHold(pr *request) *apierr.Problem {
 	if prob := pr.validateMaxSilence(); prob != nil {
 		return prob
 	}
 	if prob := p.checkHoldLimit(pr); prob != nil {
 		return prob
 	}
-	wait := holdWaitTimeout(pr.line.Wait, pr.given.Has("wait"), pr.line.Names)
-	limit := p.req.api.budgets.pipelineWaiting
+	wait := pr.line.HoldWait()
+	limit := p.Admission.PipelineWaiting
 	if wait == 0 {
-		limit = p.req.api.budgets.pipelineHolds
+		limit = p.Admission.PipelineHolds
 	}
 	prob := p.trackWaitingOrHolding(pr, limit)
 	if prob != nil && prob.Code == api.CodeTooManyRequests && wait != 0 { // a free lock can be acquired without queueing
 		pr.waitLimitProblem = prob
 		wait = 0
-		prob = p.trackWaitingOrHolding(pr, p.req.api.budgets.pipelineHolds)
+		prob = p.trackWaitingOrHolding(pr, p.Admission.PipelineHolds)
 	}
 	if prob != nil {
 		return prob
 	}
-	c := p.service.ClaimCommand(&pr.Call, &pr.line.ClaimRequest)
-	c.DeferPickup = pr.resourceKind == electionKind // a frozen standby must not be given a full TTL
-	if prob := p.service.Authorize(p.ctx, &pr.Call, &c); prob != nil {
+	c := p.Service.ClaimCommand(&pr.Call, &pr.line.ClaimRequest)
+	c.DeferPickup = pr.line.Kind == lease.KindElection // a frozen standby must not be given a full TTL
+	if prob := p.Service.Authorize(p.ctx, &pr.Call, &c); prob != nil {
 		return prob
 	}
-	p.req.api.node.StartHold(p.ctx, c, wait, func() { p.enqueueChangedHold(pr) },
+	p.Node.StartHold(p.ctx, c, wait, func() { p.enqueueChangedHold(pr) },
 		func(h locks.Hold, out locks.TimedResult, err error) {
 			p.recordHoldOutcome(pr, h, &out, err)
 		})
@@ -367,18 +392,18 @@ func (p *pipeline) startHold(pr *pipelineRequest) *problem {
 }
 
 // addToResumeBatch queues a request to resume a hold. submitResumeBatch later submits the queued requests together.
-func (p *pipeline) addToResumeBatch(pr *pipelineRequest) *problem {
+func (p *pipeline) addToResumeBatch(pr *request) *apierr.Problem {
 	if pr.line.Lease == "" {
 		return apierr.InvalidRequest("lease", "lease is required; pass the lease that holds the lock or leads the election")
 	}
-	c := p.service.ClaimCommand(&pr.Call, &pr.line.ClaimRequest)
-	if prob := p.service.Authorize(p.ctx, &pr.Call, &c); prob != nil {
+	c := p.Service.ClaimCommand(&pr.Call, &pr.line.ClaimRequest)
+	if prob := p.Service.Authorize(p.ctx, &pr.Call, &c); prob != nil {
 		return prob
 	}
-	if prob := p.trackWaitingOrHolding(pr, p.req.api.budgets.pipelineHolds); prob != nil {
+	if prob := p.trackWaitingOrHolding(pr, p.Admission.PipelineHolds); prob != nil {
 		return prob
 	}
-	pr.Memory = p.reserveResume(&c)
+	pr.resumeMemory = p.reserveResume(&c)
 	p.pendingResumes = append(p.pendingResumes, pr)
 	p.pendingResumeCommands = append(p.pendingResumeCommands, c)
 	if len(p.pendingResumes) == lease.MaxRenewalsPerCommand {
@@ -393,9 +418,9 @@ func (p *pipeline) submitResumeBatch() {
 	reqs, commands := p.pendingResumes, p.pendingResumeCommands
 	p.pendingResumes, p.pendingResumeCommands = nil, nil
 	if len(commands) > 0 {
-		p.req.api.node.ResumeHolds(p.ctx, commands, func(i int) { p.enqueueChangedHold(reqs[i]) },
+		p.Node.ResumeHolds(p.ctx, commands, func(i int) { p.enqueueChangedHold(reqs[i]) },
 			func(i int, h locks.Hold, out locks.TimedResult, err error) {
-				reqs[i].Memory.Release()
+				reqs[i].resumeMemory.Release()
 				p.recordHoldOutcome(reqs[i], h, &out, err)
 			})
 	}

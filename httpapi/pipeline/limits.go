@@ -1,4 +1,4 @@
-package httpapi
+package pipeline
 
 import (
 	"time"
@@ -11,11 +11,11 @@ import (
 )
 
 const (
-	// MaxRunningPerPipeline is the number of non-blocking requests of each concurrency class that one pipeline may
+	// MaxRunning is the number of non-blocking requests of each concurrency class that one pipeline may
 	// have in progress.
-	MaxRunningPerPipeline = 512
-	// maxRunningAboveShare replaces MaxRunningPerPipeline while the caller exceeds its share of
-	// MaxPipelineRunningRequests.
+	MaxRunning = 512
+	// maxRunningAboveShare replaces MaxRunning while the caller exceeds its share of
+	// admission.MaxPipelineRunningRequests.
 	maxRunningAboveShare = 16
 )
 
@@ -45,25 +45,25 @@ const detailTooManyAcquires = "request was not applied: too many acquire request
 // acquisition. Those are rejected instead, because blocking would stop the reader goroutine from reading later renewals
 // in time.
 //
-// While the caller exceeds its share of MaxPipelineRunningRequests, its renewals and releases draw on a small reserve.
+// While the caller exceeds its share of admission.MaxPipelineRunningRequests, its renewals and releases draw on a small reserve.
 // Beyond that, a pipeline runs one command of each class at a time, like an ordinary connection.
-func (p *pipeline) acquireRunningSlot(pr *pipelineRequest, class concurrencyClass) (prob *problem) {
+func (p *pipeline) acquireRunningSlot(pr *request, class concurrencyClass) (prob *apierr.Problem) {
 	pr.concurrencyClass = class
-	limit, limitNew := MaxRunningPerPipeline, MaxRunningPerPipeline
-	running := p.req.api.budgets.pipelineRunning
-	slot := running.TryReserve(p.req.Account, 1)
+	limit, limitNew := MaxRunning, MaxRunning
+	running := p.Admission.PipelineRunning
+	slot := running.TryReserve(p.caller.Ticket.Caller(), 1)
 	if slot == nil {
 		limit, limitNew = maxRunningAboveShare, 1
 	}
 	if slot == nil && class == classRenewOrRelease {
-		if slot = p.req.api.budgets.pipelineRenewals.TryReserve(p.req.Account, 1); slot == nil {
+		if slot = p.Admission.PipelineRenewals.TryReserve(p.caller.Ticket.Caller(), 1); slot == nil {
 			limit = 1
 		}
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if pr.concurrencyClass == classAcquire && p.runningByClass[classAcquire] >= limitNew {
-		prob = p.recordLimitRejection(p.req.ticket.reject(running, raftnode.CodeOverloaded))
+		prob = p.recordLimitRejection(p.caller.Ticket.Reject(running.Name(), raftnode.CodeOverloaded))
 		prob.Detail = detailTooManyAcquires
 		pr.concurrencyClass = classNoCommand
 	}
@@ -86,18 +86,18 @@ func (p *pipeline) reserveResume(c *lease.Command) *budget.Reservation {
 		size += max(bytesPerName, len(name))
 	}
 	// This budget already makes callers take turns. On a busy node, yielding as well would take so long that a client with
-	// thousands of holds would lose them (issue 66).
+	// thousands of holds would lose them.
 	p.bytesSinceYield = max(p.bytesSinceYield-size, 0)
-	resumes := p.req.api.budgets.pipelineResumes
-	if r := resumes.TryReserve(p.req.Account, size); r != nil {
+	resumes := p.Admission.PipelineResumes
+	if r := resumes.TryReserve(p.caller.Ticket.Caller(), size); r != nil {
 		return r
 	}
 	p.submitResumeBatch() // its reservations may be the ones to wait for
-	return resumes.Await(p.ctx, p.req.Account, size)
+	return resumes.Await(p.ctx, p.caller.Ticket.Caller(), size)
 }
 
 // releaseRunningSlots releases the slots of requests that are no longer running.
-func (p *pipeline) releaseRunningSlots(reqs []*pipelineRequest) {
+func (p *pipeline) releaseRunningSlots(reqs []*request) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, pr := range reqs {
@@ -112,7 +112,7 @@ func (p *pipeline) releaseRunningSlots(reqs []*pipelineRequest) {
 
 // slotCount returns how much a request counts toward the limits on waiting requests and held locks. It keeps its
 // parameters in memory all that time, so a large request counts several times.
-func (pr *pipelineRequest) slotCount() int {
+func (pr *request) slotCount() int {
 	const bytesPerSlot, bytesPerMetadataPair = 1 << 10, 32
 	size := len(pr.line.Value.Val)
 	for _, name := range pr.line.Names {
@@ -125,13 +125,13 @@ func (pr *pipelineRequest) slotCount() int {
 }
 
 // trackWaitingOrHolding registers a request that may wait in a queue or hold a lock, and counts it against limit.
-func (p *pipeline) trackWaitingOrHolding(pr *pipelineRequest, limit *budget.Budget) *problem {
-	slot := limit.TryReserve(pr.Account, pr.slotCount())
+func (p *pipeline) trackWaitingOrHolding(pr *request, limit *budget.Budget) *apierr.Problem {
+	slot := limit.TryReserve(p.caller.Ticket.Caller(), pr.slotCount())
 	if slot == nil && pr.operation.concurrencyClass == classResume {
-		slot = limit.TryOverdraw(pr.Account, pr.slotCount())
+		slot = limit.TryOverdraw(p.caller.Ticket.Caller(), pr.slotCount())
 	}
 	if slot == nil {
-		return p.recordLimitRejection(p.req.ticket.reject(limit, api.CodeTooManyRequests))
+		return p.recordLimitRejection(p.caller.Ticket.Reject(limit.Name(), api.CodeTooManyRequests))
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -147,8 +147,8 @@ func (p *pipeline) trackWaitingOrHolding(pr *pipelineRequest, limit *budget.Budg
 
 // checkHoldLimit rejects a new hold if its caller may not hold another lock. This also applies to a hold that starts as
 // a waiter, because it can no longer be rejected once it is granted its lock.
-func (p *pipeline) checkHoldLimit(pr *pipelineRequest) *problem {
-	slot, prob := p.req.ticket.TakeSlot(p.req.api.budgets.pipelineHolds)
+func (p *pipeline) checkHoldLimit(pr *request) *apierr.Problem {
+	slot, prob := p.caller.Ticket.TakeSlot(p.Admission.PipelineHolds)
 	if prob != nil {
 		return p.recordLimitRejection(prob)
 	}
@@ -158,17 +158,17 @@ func (p *pipeline) checkHoldLimit(pr *pipelineRequest) *problem {
 
 // moveToHoldBudget is called when a waiting request is granted its lock. From then on, the request counts against the
 // limit on held locks instead of the limit on waiting requests.
-func (p *pipeline) moveToHoldBudget(pr *pipelineRequest) {
+func (p *pipeline) moveToHoldBudget(pr *request) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if b := p.req.api.budgets; pr.waitingOrHeldSlot.Budget() == b.pipelineWaiting {
+	if b := p.Admission; pr.waitingOrHeldSlot.Budget() == b.PipelineWaiting {
 		pr.waitingOrHeldSlot.Release()
-		pr.waitingOrHeldSlot = b.pipelineHolds.ForceReserve(p.req.Account, pr.slotCount()) // it already has the lock
+		pr.waitingOrHeldSlot = b.PipelineHolds.ForceReserve(p.caller.Ticket.Caller(), pr.slotCount()) // it already has the lock
 	}
 }
 
 // untrackWaitingOrHolding unregisters a tracked request. It does nothing if the request is not tracked.
-func (p *pipeline) untrackWaitingOrHolding(pr *pipelineRequest) {
+func (p *pipeline) untrackWaitingOrHolding(pr *request) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if pr.waitingOrHeldSlot.Budget() == nil {
@@ -188,8 +188,8 @@ func (p *pipeline) untrackWaitingOrHolding(pr *pipelineRequest) {
 
 // recordLimitRejection increments the metric for pipelined requests that were rejected at a limit. It returns prob
 // unchanged.
-func (p *pipeline) recordLimitRejection(prob *problem) *problem {
-	p.req.api.recorder.RecordPipelineRejection()
+func (p *pipeline) recordLimitRejection(prob *apierr.Problem) *apierr.Problem {
+	p.Recorder.RecordPipelineRejection()
 	return prob
 }
 
@@ -197,10 +197,10 @@ func (p *pipeline) recordLimitRejection(prob *problem) *problem {
 const reasonMaxHoldExceeded = "max_hold_exceeded"
 
 // startMaxHoldTimer starts to enforce the max_hold of a hold whose grant has just been written. The client has a timer
-// of its own, but that does not run if the process is stuck (issue 67).
+// of its own, but that does not run if the process is stuck.
 //
 // Each hold has its own timer, because the pipeline's jeopardy timer examines all holds whenever it fires.
-func (p *pipeline) startMaxHoldTimer(pr *pipelineRequest) {
+func (p *pipeline) startMaxHoldTimer(pr *request) {
 	remaining := pr.line.MaxHold
 	if remaining == 0 {
 		return
@@ -216,7 +216,7 @@ func (p *pipeline) startMaxHoldTimer(pr *pipelineRequest) {
 
 // closeHoldAtMaxHold notifies the client that a hold has reached its max_hold, and stops renewing it. The work may still
 // be running, so the lock is left to expire.
-func (p *pipeline) closeHoldAtMaxHold(pr *pipelineRequest) {
+func (p *pipeline) closeHoldAtMaxHold(pr *request) {
 	p.writeEvent(pr, "lost", 0, reasonMaxHoldExceeded, "the sidecar has stopped renewing the lease")
 	pr.hold.MarkReleased() // stops the renewals without notifying the cluster
 	p.untrackWaitingOrHolding(pr)

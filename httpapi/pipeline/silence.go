@@ -1,4 +1,4 @@
-package httpapi
+package pipeline
 
 import (
 	"cmp"
@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/httpapi/apierr"
+	"github.com/sidelock/sidelock/httpapi/service"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/locks"
 )
@@ -62,8 +63,8 @@ func (m *silenceMeter) silence() time.Duration {
 }
 
 // validateMaxSilence rejects a hold request whose silence limit is shorter than its TTL.
-func (pr *pipelineRequest) validateMaxSilence() *problem {
-	if ttl := cmp.Or(pr.line.TTL, DefaultTTL); pr.line.MaxSilence != 0 && pr.line.MaxSilence < ttl {
+func (pr *request) validateMaxSilence() *apierr.Problem {
+	if ttl := cmp.Or(pr.line.TTL, service.DefaultTTL); pr.line.MaxSilence != 0 && pr.line.MaxSilence < ttl {
 		return apierr.InvalidParam(lease.InvalidTTL, "max_silence",
 			fmt.Sprintf("max_silence must be at least the TTL (%v); to detect a frozen client sooner, lower ttl", ttl))
 	}
@@ -76,9 +77,9 @@ func (pr *pipelineRequest) validateMaxSilence() *problem {
 // A candidate can turn the limit off only for its time as leader. A frozen standby would otherwise be elected and keep
 // a leadership that it does not know about. Applying the limit to a standby is safe, because it cannot start to work
 // until a keepalive response gives it a deadline.
-func (pr *pipelineRequest) silenceLimit(state *locks.HoldState) time.Duration {
-	standby := state.ClaimState == lease.ClaimWaiting || pr.hold.reportedQueuePosition > 0 && !pr.validityReported
-	byDefault := pr.resourceKind == electionKind && (standby || !pr.given.Has("max_silence"))
+func (pr *request) silenceLimit(state *locks.HoldState) time.Duration {
+	standby := state.ClaimState == lease.ClaimWaiting || pr.hold.QueueReported() && !pr.validityReported
+	byDefault := pr.line.Kind == lease.KindElection && (standby || !pr.given.Has("max_silence"))
 	if pr.line.MaxSilence != 0 || byDefault {
 		return max(pr.line.MaxSilence, state.TTL)
 	}
@@ -87,7 +88,7 @@ func (pr *pipelineRequest) silenceLimit(state *locks.HoldState) time.Duration {
 
 // checkSilence reports whether the client has exceeded the silence limit of a hold. If it has not, checkSilence
 // schedules another check for the time at which it could.
-func (p *pipeline) checkSilence(pr *pipelineRequest, state *locks.HoldState) bool {
+func (p *pipeline) checkSilence(pr *request, state *locks.HoldState) bool {
 	limit := pr.silenceLimit(state)
 	if limit == 0 || p.isStopping() {
 		return false
@@ -96,7 +97,7 @@ func (p *pipeline) checkSilence(pr *pipelineRequest, state *locks.HoldState) boo
 	if remaining > 0 {
 		pr.silenceNoticedAt = 0
 	} else {
-		now := p.req.api.clock.SinceBoot()
+		now := p.Clock.SinceBoot()
 		pr.silenceNoticedAt = cmp.Or(pr.silenceNoticedAt, now)
 		if remaining = pr.silenceNoticedAt + silenceConfirmationDelay - now; remaining <= 0 {
 			return true
@@ -115,13 +116,13 @@ func (p *pipeline) isStopping() bool {
 
 // closeSilentHold closes a hold whose client has exceeded its silence limit. It writes the reason to the connection, so
 // that the client reads it when it runs again.
-func (p *pipeline) closeSilentHold(pr *pipelineRequest, state *locks.HoldState) {
+func (p *pipeline) closeSilentHold(pr *request, state *locks.HoldState) {
 	reason := lease.ReasonClientSilent.String()
 	message := fmt.Sprintf("the sidecar received nothing from the client for %v", pr.silenceLimit(state))
-	if pr.hold.grantReported {
+	if pr.hold.GrantReported() {
 		p.writeEvent(pr, "lost", 0, reason, message)
 	} else {
-		p.writeProblem(pr, &problem{Code: lease.LeaseEnded, LeaseEndReason: reason, Detail: message})
+		p.writeProblem(pr, &apierr.Problem{Code: lease.LeaseEnded, LeaseEndReason: reason, Detail: message})
 	}
-	p.closeHold(pr, closeByClientSilence)
+	p.closeHold(pr, service.CloseByClientSilence)
 }

@@ -1,89 +1,92 @@
-package httpapi
+package service
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"strconv"
 	"time"
 
-	"github.com/go-json-experiment/json"
 	"github.com/sidelock/sidelock/api"
-	"github.com/sidelock/sidelock/httpapi/bind"
+	"github.com/sidelock/sidelock/httpapi/apierr"
 	"github.com/sidelock/sidelock/httpapi/convert"
+	"github.com/sidelock/sidelock/httpapi/keys"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
 	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
-// getBackupPage returns one page of the values and rounds that the caller may read.
-func getBackupPage(req *legacyRequest) *problem {
-	page, p := req.queryPage(lease.Query{Kind: lease.KindLock, ForBackup: true})
+// GetBackupPage returns one page of the values and rounds that the caller may read.
+func (s *Service) GetBackupPage(ctx context.Context, call *Call, in *ListRequest) (*api.BackupPage, *apierr.Problem) {
+	page, p := s.queryPage(ctx, call, in, lease.Query{Kind: lease.KindLock, ForBackup: true})
 	if p != nil {
-		return p
+		return nil, p
 	}
 	out := api.BackupPage{
 		Version:     api.BackupVersion,
-		ClusterID:   req.api.node.BriefStatus().ClusterID,
+		ClusterID:   s.Node.BriefStatus().ClusterID,
 		ReadAt:      time.Now(),
-		KeyPrefixes: req.Key.Prefixes(),
+		KeyPrefixes: call.Key.Prefixes(),
 		LastToken:   uint64(page.LastToken),
 		Records:     convert.Slice(page.Resources, toBackupRecord),
 		Next:        convert.NilIfZero(page.NextPageCursor),
 	}
-	if req.params.consistency == locks.Local {
-		out.Staleness = new(api.MillisecondsOf(req.Staleness))
+	if in.Consistency == locks.Local {
+		out.Staleness = new(api.MillisecondsOf(call.Staleness.Val))
 	}
-	return req.sendOK(&out)
+	return &out, nil
 }
 
-// restoreBackup restores the token counter of a backup and at most one of its records. The counter is shared by all
+// RestoreRequest is the request of [Service.Restore]. See [lease.RestoreRequest] for the options.
+type RestoreRequest struct {
+	LastToken         Optional[lease.Token] `param:"last_token"`
+	ClusterID         Optional[string]      `param:"cluster_id"`
+	Record            *api.BackupRecord     `param:"record"` // nil restores only the token counter
+	AllowOtherCluster bool                  `param:"allow_other_cluster"`
+	DryRun            bool                  `param:"dry_run"`
+	Overwrite         bool                  `param:"overwrite"`
+	Force             bool                  `param:"force"`
+}
+
+// Restore restores the token counter of a backup and at most one of its records. The counter is shared by all
 // names, so the caller must be an administrator of the whole cluster.
-func restoreBackup(req *legacyRequest) *problem {
-	p := cmp.Or(req.requireClusterAdmin("cluster's data with a restore", "sidelock restore"), req.RequireVerb(needsWrite))
+func (s *Service) Restore(ctx context.Context, call *Call, in *RestoreRequest) (*api.RestoreResponse, *apierr.Problem) {
+	p := cmp.Or(call.RequireAllNames("cluster's data with a restore"), call.RequireVerb(keys.Write))
 	if p != nil {
-		return p
+		return nil, p
 	}
-	if !req.params.given.has(paramLastToken) {
-		return invalidParam(paramLastToken, "last_token is required; pass the largest last_token of the backup's pages")
+	if !in.LastToken.Given {
+		return nil, apierr.InvalidParam(lease.InvalidToken, "last_token",
+			"last_token is required; pass the largest last_token of the backup's pages")
 	}
-	if !req.params.given.has(paramClusterID) {
-		return invalidParam(paramClusterID, "cluster_id is required; pass the cluster_id of the backup's pages")
+	if !in.ClusterID.Given {
+		return nil, apierr.InvalidParam(lease.InvalidRequest, "cluster_id",
+			"cluster_id is required; pass the cluster_id of the backup's pages")
 	}
-	c, err := newRestoreCommand(req.params.backupRecord, req.params.lastToken)
+	c, err := newRestoreCommand(in.Record, in.LastToken.Val)
 	if err != nil {
-		return invalidParam(paramRecord, err.Error())
+		return nil, apierr.InvalidParam(lease.InvalidRequest, "record", err.Error())
 	}
-	c.Restore.Overwrite = req.params.trueBooleans.has(paramOverwrite)
-	c.Restore.Force = req.params.trueBooleans.has(paramForce)
-	c.Restore.DryRun = req.params.trueBooleans.has(paramDryRun)
-	c.Restore.AllowOtherCluster = req.params.trueBooleans.has(paramAllowOtherCluster)
-	switch ownID := req.api.node.BriefStatus().ClusterID; {
+	c.Restore.Overwrite = in.Overwrite
+	c.Restore.Force = in.Force
+	c.Restore.DryRun = in.DryRun
+	c.Restore.AllowOtherCluster = in.AllowOtherCluster
+	switch ownID := s.Node.BriefStatus().ClusterID; {
 	case ownID == "":
-		return &problem{Code: raftnode.CodeNodeNotReady}
-	case ownID != req.params.backupClusterID:
-		c.Restore.OtherClusterID = req.params.backupClusterID
+		return nil, &apierr.Problem{Code: raftnode.CodeNodeNotReady}
+	case ownID != in.ClusterID.Val:
+		c.Restore.OtherClusterID = in.ClusterID.Val
 	}
-	out, p := req.executeCommand(c)
+	out, p := s.execute(ctx, call, c, 0)
 	if p != nil {
-		return p
+		return nil, p
 	}
-	return req.sendOK(&api.RestoreResponse{
-		LastToken: uint64(req.params.lastToken),
+	return &api.RestoreResponse{
+		LastToken: uint64(in.LastToken.Val),
 		Value:     convert.RestoreOutcomeNames[out.ValueOutcome],
 		Rounds:    convert.RestoreOutcomeNames[out.RoundsOutcome],
-	})
-}
-
-func (v *paramValues) parseBackupRecord(s string) string {
-	if p := bind.CheckJSONLimits([]byte(s)); p != nil {
-		return p.Detail
-	}
-	v.backupRecord = new(api.BackupRecord)
-	if err := json.Unmarshal([]byte(s), v.backupRecord, json.RejectUnknownMembers(true)); err != nil {
-		return fmt.Sprintf("must be one of the records of a backup, in JSON: %.200v", err)
-	}
-	return ""
+	}, nil
 }
 
 // ValidateRestore returns the error for which the API would reject a request to restore a record of a backup with the

@@ -1,4 +1,4 @@
-package httpapi
+package bind
 
 import (
 	"net/http"
@@ -8,17 +8,24 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sidelock/sidelock/httpapi/apierr"
+	"github.com/sidelock/sidelock/httpapi/service"
 	"github.com/sidelock/sidelock/lease"
 )
 
-var allParams = paramQuorum.bitMask<<1 - 1
+type testRequest struct {
+	service.ClaimRequest
+	Token lease.Token `param:"token"`
+}
 
-func decodeString(query, contentType, body string, allowed paramSet) (paramValues, *problem) {
+var testSchema = SchemaFor[testRequest]()
+
+func decodeString(query, contentType, body string) (testRequest, *apierr.Problem) {
 	r := httptest.NewRequest(http.MethodPost, "/v1/locks/a", strings.NewReader(body))
 	r.URL.RawQuery = query
 	r.Header.Set("Content-Type", contentType)
-	var v paramValues
-	p := decodeParams(r, []byte(body), allowed, &v)
+	var v testRequest
+	_, p := testSchema.Request(r, []byte(body), &v)
 	return v, p
 }
 
@@ -26,18 +33,17 @@ func TestDecode_QueryFormAndJSON_AreEquivalent(t *testing.T) {
 	const asForm = "owner=web-0+%C3%A9&ttl=1m30s&wait=500ms&lease=0123456789012345678901&limit=1&round=mon+1&max_attempts=2&metadata.b=2&metadata.a=%3D%26&token=1763846400000042&value=http://x:1/"
 	const asJSON = `{"owner":"web-0 é","ttl":"1m30s","wait":"500ms","lease":"0123456789012345678901","limit":1,"round":"mon 1","max_attempts":2,
 		"metadata":{"b":"2","a":"=&"},"token":1763846400000042,"value":"http:\/\/x:1/"}`
-	want := paramValues{
-		given: newParamSet(paramOwner, paramTTL, paramWait, paramLease, paramLimit, paramRound, paramMaxAttempts, paramMetadata, paramToken, paramCandidateValue), owner: "web-0 é",
-		ttl:  90 * time.Second,
-		wait: 500 * time.Millisecond, lease: "0123456789012345678901", holderLimit: 1, round: lease.RoundRequest{Name: "mon 1", MaxAttempts: 2},
-		metadata:     []lease.MetadataPair{{Key: "a", Value: "=&"}, {Key: "b", Value: "2"}},
-		fencingToken: 1763846400000042, candidateValue: "http://x:1/",
-	}
+	want := testRequest{Token: 1763846400000042}
+	want.LeaseOptions = service.LeaseOptions{Lease: "0123456789012345678901", Owner: "web-0 é", TTL: 90 * time.Second}
+	want.Metadata.Val, want.Metadata.Given = []lease.MetadataPair{{Key: "a", Value: "=&"}, {Key: "b", Value: "2"}}, true
+	want.Wait.Val, want.Wait.Given = 500*time.Millisecond, true
+	want.Value.Val, want.Value.Given = "http://x:1/", true
+	want.Limit, want.Round, want.MaxAttempts = 1, "mon 1", 2
 	for name, in := range map[string][3]string{
-		"query": {asForm, "", ""}, "form": {"", formMediaType, asForm}, "JSON": {"", jsonMediaType, asJSON},
+		"query": {asForm, "", ""}, "form": {"", FormMediaType, asForm}, "JSON": {"", JSONMediaType, asJSON},
 		"JSON with charset": {"", "application/json;charset=\"utf-8\"", asJSON},
 	} {
-		got, p := decodeString(in[0], in[1], in[2], allParams)
+		got, p := decodeString(in[0], in[1], in[2])
 		if p != nil {
 			t.Errorf("%s: %+v", name, p)
 		} else if !reflect.DeepEqual(got, want) {
@@ -63,7 +69,7 @@ func TestDecode_InvalidParameter_IsNamed(t *testing.T) {
 		{"metadata.a=1&metadata.a=1", "", "metadata", "duplicate parameter metadata.\"a\""},
 		{"limit=1&mode=shared", "", "limit", "not both"},
 	} {
-		_, p := decodeString(tc.query, jsonMediaType, tc.body, allParams)
+		_, p := decodeString(tc.query, JSONMediaType, tc.body)
 		if p == nil {
 			t.Errorf("%s %s: accepted", tc.query, tc.body)
 			continue
@@ -77,7 +83,7 @@ func TestDecode_InvalidParameter_IsNamed(t *testing.T) {
 // curl -d '{"ttl":"60s"}' sends a form.
 func TestDecode_JSONAsForm_NamesTheHeader(t *testing.T) {
 	for _, body := range []string{`{"ttl":"60s"}`, " \n{\"value\":\"a=b\"}", "{"} {
-		if _, p := decodeString("", formMediaType, body, allParams); p == nil || !strings.Contains(p.Detail, "Content-Type: "+jsonMediaType) {
+		if _, p := decodeString("", FormMediaType, body); p == nil || !strings.Contains(p.Detail, "Content-Type: "+JSONMediaType) {
 			t.Errorf("%s: %+v", body, p)
 		}
 	}
@@ -89,7 +95,7 @@ func TestDecode_Errors_OmitLeaseIDs(t *testing.T) {
 		{"lease=" + secret + "!", ""}, {"lease=" + secret + "&lease=" + secret, ""}, {"lease=" + secret, `{"lease":"` + secret + `"}`},
 		{"", `{"lease":"` + secret + "\xff" + `"}`}, {"", `{"lease":"` + secret}, {"lease=" + secret + "%zz", ""}, {"lease=" + secret + ";", ""},
 	} {
-		_, p := decodeString(in[0], jsonMediaType, in[1], allParams)
+		_, p := decodeString(in[0], JSONMediaType, in[1])
 		if p == nil || strings.Contains(p.Detail, secret) || strings.Contains(p.Param, secret) {
 			t.Errorf("%v: %+v", in, p)
 		}
@@ -101,23 +107,36 @@ func FuzzDecode(f *testing.F) {
 	f.Add("metadata.a=%41&mode=shared", "ttl=1m&lease=0123456789012345678901", false)
 	f.Add("a;b", `{"ttl":null}`, true)
 	f.Fuzz(func(t *testing.T, query, body string, asJSON bool) {
-		media := formMediaType
+		media := FormMediaType
 		if asJSON {
-			media = jsonMediaType
+			media = JSONMediaType
 		}
-		v, p := decodeString(query, media, body, allParams)
+		v, p := decodeString(query, media, body)
 		if p != nil {
-			if _, ok := errorCodeTable[p.Code]; !ok || p.Detail == "" {
+			if apierr.Status(p.Code) == 0 || p.Detail == "" {
 				t.Fatalf("got problem %+v, want a known code and a detail", p)
 			}
 			return
 		}
 		// Whatever the input, accepted values must be within their bounds.
-		if v.given.has(paramTTL) && lease.ValidateTTL(v.ttl) != nil || v.wait < 0 || v.wait > lease.MaxWait ||
-			v.given.has(paramOwner) && lease.ValidateOwner(v.owner) != nil || lease.ValidateMetadata(v.metadata) != nil ||
-			v.given.has(paramLease) && lease.ValidateLeaseID(v.lease) != nil || lease.ValidateHolderLimit(v.holderLimit) != nil ||
-			v.fencingToken > MaxSafeJSONInteger {
+		if v.TTL != 0 && lease.ValidateTTL(v.TTL) != nil || v.Wait.Val < 0 || v.Wait.Val > lease.MaxWait ||
+			v.Owner != "" && lease.ValidateOwner(v.Owner) != nil || lease.ValidateMetadata(v.Metadata.Val) != nil ||
+			v.Lease != "" && lease.ValidateLeaseID(v.Lease) != nil || lease.ValidateHolderLimit(v.Limit) != nil ||
+			v.Token > MaxSafeJSONInteger {
 			t.Fatalf("accepted: %+v", v)
 		}
 	})
+}
+
+func TestParameters_DefinitionsAreComplete(t *testing.T) {
+	for _, p := range parameters {
+		checkedLater := p.Name == "op" || p.Name == "id" && p.JSON == jsonString
+		binary := p.Name == "value" && p.goType == reflect.TypeFor[service.LockValue]()
+		if p.parse(reflect.New(p.goType).Interface(), "\x00") == "" && !checkedLater && !binary {
+			t.Errorf("%s: every value is accepted", p.Name)
+		}
+		if apierr.Status(p.code) != http.StatusBadRequest {
+			t.Errorf("%s: code %s does not have the status 400", p.Name, p.code)
+		}
+	}
 }

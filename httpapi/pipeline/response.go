@@ -1,4 +1,4 @@
-package httpapi
+package pipeline
 
 import (
 	"cmp"
@@ -10,6 +10,7 @@ import (
 	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/httpapi/apierr"
 	"github.com/sidelock/sidelock/httpapi/convert"
+	"github.com/sidelock/sidelock/httpapi/service"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
 	"github.com/sidelock/sidelock/raftnode/locks"
@@ -20,7 +21,7 @@ import (
 const validityGroupingMillis = 10
 
 // writePendingUpdate writes whatever has not yet been reported about a request.
-func (p *pipeline) writePendingUpdate(pr *pipelineRequest) {
+func (p *pipeline) writePendingUpdate(pr *request) {
 	switch {
 	case pr.hold != nil:
 		p.writeHoldUpdates(pr)
@@ -33,25 +34,25 @@ func (p *pipeline) writePendingUpdate(pr *pipelineRequest) {
 	p.untrackWaitingOrHolding(pr)
 }
 
-func (p *pipeline) respondWithGrant(pr *pipelineRequest) {
+func (p *pipeline) respondWithGrant(pr *request) {
 	if pr.result.State == lease.ClaimWaiting { // a candidate that is not the leader
-		p.writeProblem(pr, &problem{Code: lease.NotHolder})
+		p.writeProblem(pr, &apierr.Problem{Code: lease.NotHolder})
 		return
 	}
 	p.writeGrant(pr, pr.result.ValidForAt(p.batchTime))
 }
 
-func (p *pipeline) respondToKeepAlive(pr *pipelineRequest) {
+func (p *pipeline) respondToKeepAlive(pr *request) {
 	p.confirmLeaderships(pr.startTime)
 	p.writeResponse(pr, &api.PipelineKeepAlive{
 		ID:       pr.line.ID,
 		Status:   http.StatusOK,
 		Holds:    p.takeRenewedValidities(),
-		Draining: p.req.api.node.Draining(),
+		Draining: p.Node.Draining(),
 	})
 }
 
-func (p *pipeline) respondToCancel(pr *pipelineRequest) {
+func (p *pipeline) respondToCancel(pr *request) {
 	p.writeResponse(pr, &api.PipelineCancelResponse{
 		ID:     pr.line.ID,
 		Status: http.StatusOK,
@@ -59,9 +60,9 @@ func (p *pipeline) respondToCancel(pr *pipelineRequest) {
 	})
 }
 
-func (p *pipeline) respondToRelease(pr *pipelineRequest) {
+func (p *pipeline) respondToRelease(pr *request) {
 	held := p.latestHoldByLease[pr.ProposedLease]
-	if held != nil && held.hold.grantReported &&
+	if held != nil && held.hold.GrantReported() &&
 		(held.line.Name == pr.line.Name || slices.Contains(held.line.Names, pr.line.Name)) {
 		held.hold.MarkReleased()
 		p.untrackWaitingOrHolding(held)
@@ -74,16 +75,16 @@ func (p *pipeline) respondToRelease(pr *pipelineRequest) {
 }
 
 // writeResponse writes the success response to a request and records its metrics.
-func (p *pipeline) writeResponse(pr *pipelineRequest, resp any) {
-	p.responseBuf.encode(resp)
-	p.req.api.recorder.RecordRequest(pr.operation.operationID, codeMetricLabel(lease.OK), time.Since(pr.startTime).Seconds())
+func (p *pipeline) writeResponse(pr *request, resp any) {
+	p.responseBuf.Encode(resp)
+	p.Recorder.RecordRequest(pr.operation.operationID, apierr.MetricLabel(lease.OK), time.Since(pr.startTime).Seconds())
 }
 
 // writeGrant writes the response to a request that was granted its lock. If the lease may already have expired, it
 // responds with outcome_unknown instead, because another client may hold the lock by now.
-func (p *pipeline) writeGrant(pr *pipelineRequest, validFor time.Duration) {
+func (p *pipeline) writeGrant(pr *request, validFor time.Duration) {
 	if validFor <= 0 {
-		p.writeProblem(pr, &problem{
+		p.writeProblem(pr, &apierr.Problem{
 			Code:             raftnode.CodeOutcomeUnknown,
 			LeaseToRetryWith: pr.ProposedLease,
 			Detail:           "the lease may have expired before this response was sent; retry with the same lease ID",
@@ -94,32 +95,35 @@ func (p *pipeline) writeGrant(pr *pipelineRequest, validFor time.Duration) {
 	out.ValidFor = validFor
 	grant := *convert.LockGrant(pr.line.Name, &out)
 	grant.Names = pr.line.Names
-	grant.State = pr.resourceKind.holdingStateName
+	grant.State = convert.HoldingState(pr.line.Kind)
+	status := http.StatusOK
+	if out.Created {
+		status = http.StatusCreated
+	}
 	p.writeResponse(pr, &api.PipelineGrant{
 		ID:        pr.line.ID,
-		Status:    createdOrOKStatus(out.Created),
+		Status:    status,
 		LockGrant: grant,
 	})
 }
 
-func (p *pipeline) writeProblem(pr *pipelineRequest, prob *problem) {
+func (p *pipeline) writeProblem(pr *request, prob *apierr.Problem) {
 	if prob.Code == apierr.CodeClientGone {
 		return
 	}
-	p.req.auditDenial(pr.operation.operationID, pr.line.Name, prob)
-	c := errorCodeTable[prob.Code]
-	p.responseBuf.encode(&api.PipelineProblem{
+	p.caller.AuditDenial(pr.operation.operationID, pr.line.Name, prob)
+	p.responseBuf.Encode(&api.PipelineProblem{
 		ID:         pr.line.ID,
-		Status:     c.status,
-		RetryAfter: retryAfterSeconds(prob, c.status),
-		Problem:    *problemBody(prob, c),
+		Status:     apierr.Status(prob.Code),
+		RetryAfter: prob.RetryAfterSeconds(),
+		Problem:    *prob.Body(),
 	})
-	p.req.api.recorder.RecordRequest(pr.operation.operationID, string(prob.Code), time.Since(pr.startTime).Seconds())
+	p.Recorder.RecordRequest(pr.operation.operationID, string(prob.Code), time.Since(pr.startTime).Seconds())
 }
 
 // writeEvent writes an event about a request that is waiting for or holding its lock.
-func (p *pipeline) writeEvent(pr *pipelineRequest, event string, position int, reason, message string) {
-	p.responseBuf.encode(&api.PipelineEvent{
+func (p *pipeline) writeEvent(pr *request, event string, position int, reason, message string) {
+	p.responseBuf.Encode(&api.PipelineEvent{
 		ID:       pr.line.ID,
 		Event:    event,
 		Position: position,
@@ -132,7 +136,7 @@ func (p *pipeline) writeEvent(pr *pipelineRequest, event string, position int, r
 //
 // If several hold requests use the same lease, only the latest one stays open, and the others are canceled. Canceling
 // them does not release the lock, because the latest request still holds it.
-func (p *pipeline) writeHoldUpdates(pr *pipelineRequest) {
+func (p *pipeline) writeHoldUpdates(pr *request) {
 	if pr.waitingOrHeldSlot.Budget() == nil { // already released or canceled
 		return
 	}
@@ -141,7 +145,7 @@ func (p *pipeline) writeHoldUpdates(pr *pipelineRequest) {
 	switch {
 	case state.LostReason != "":
 		p.writeHoldLost(pr, &state)
-	case state.SidecarClosing && !pr.hold.grantReported:
+	case state.SidecarClosing && !pr.hold.GrantReported():
 		p.closeSupersededHold(pr)
 	case pr.canceled && state.ClaimState == lease.ClaimWaiting:
 		pr.hold.CancelWait() // the response will report that the lease has left the queue
@@ -164,19 +168,19 @@ func (p *pipeline) writeHoldUpdates(pr *pipelineRequest) {
 // when another connection starts to wait with the same lease. closeSupersededHold responds with outcome_unknown and
 // closes the hold in the pipeline too. The node also closes waiting holds when it shuts down. In that case
 // closeSupersededHold does nothing, because the whole pipeline is about to close.
-func (p *pipeline) closeSupersededHold(pr *pipelineRequest) {
+func (p *pipeline) closeSupersededHold(pr *request) {
 	select {
-	case <-p.req.api.node.ShutdownCh():
+	case <-p.Node.ShutdownCh():
 	default:
 		p.writeOutcomeUnknown(pr)
-		p.closeHold(pr, closeNotByClient)
+		p.closeHold(pr, service.CloseNotByClient)
 	}
 }
 
 // writeOutcomeUnknown responds to a hold request with outcome_unknown. It is used when the pipeline stops serving a
 // request whose lease may still be waiting for the lock or holding it.
-func (p *pipeline) writeOutcomeUnknown(pr *pipelineRequest) {
-	p.writeProblem(pr, &problem{
+func (p *pipeline) writeOutcomeUnknown(pr *request) {
+	p.writeProblem(pr, &apierr.Problem{
 		Code:             raftnode.CodeOutcomeUnknown,
 		LeaseToRetryWith: pr.ProposedLease,
 		Detail: "another request with this lease is queued or holds the lock, or this request is being closed; " +
@@ -186,28 +190,28 @@ func (p *pipeline) writeOutcomeUnknown(pr *pipelineRequest) {
 
 // writeHoldTransitions writes a response or event for each unreported state change of a hold. It must not be called for
 // a hold that has lost its lock.
-func (p *pipeline) writeHoldTransitions(pr *pipelineRequest, state *locks.HoldState) {
+func (p *pipeline) writeHoldTransitions(pr *request, state *locks.HoldState) {
 	for {
-		switch pr.hold.takeNextTransition(state) {
-		case holdQueued:
-			p.writeEvent(pr, lockKind.waitingStateName, state.QueuePosition, "", "")
-		case holdOffered:
+		switch pr.hold.TakeNextTransition(state) {
+		case service.HoldQueued:
+			p.writeEvent(pr, "queued", state.QueuePosition, "", "")
+		case service.HoldOffered:
 			p.writeEvent(pr, "offered", 0, "", "")
 			p.unconfirmedLeaders[pr] = time.Now()
-		case holdGranted:
+		case service.HoldGranted:
 			p.moveToHoldBudget(pr)
 			pr.result.Token = state.Token
 			pr.result.TTL = state.TTL
-			pr.result.Created = pr.result.Created || pr.hold.reportedQueuePosition > 0
+			pr.result.Created = pr.result.Created || pr.hold.QueueReported()
 			p.writeGrant(pr, state.ValidFor)
 			p.startMaxHoldTimer(pr)
-			if pr.resourceKind == electionKind {
+			if pr.line.Kind == lease.KindElection {
 				p.unconfirmedLeaders[pr] = time.Now()
 			}
-		case holdInJeopardy:
-			p.writeEvent(pr, "jeopardy", 0, string(jeopardyReason(state.LastRenewalCode)), "")
-		case holdJeopardyCleared: // reported by the next keepalive response
-		case holdUnchanged, holdLost:
+		case service.HoldInJeopardy:
+			p.writeEvent(pr, "jeopardy", 0, convert.JeopardyReason(state.LastRenewalCode), "")
+		case service.HoldJeopardyCleared: // reported by the next keepalive response
+		case service.HoldUnchanged, service.HoldLost:
 			if state.ClaimState == lease.ClaimHolding {
 				p.recordHoldValidity(pr, state)
 			}
@@ -216,44 +220,44 @@ func (p *pipeline) writeHoldTransitions(pr *pipelineRequest, state *locks.HoldSt
 	}
 }
 
-func (p *pipeline) writeHoldLost(pr *pipelineRequest, state *locks.HoldState) {
+func (p *pipeline) writeHoldLost(pr *request, state *locks.HoldState) {
 	switch {
-	case pr.hold.grantReported:
+	case pr.hold.GrantReported():
 		p.writeEvent(pr, "lost", 0, string(state.LostReason), state.LostMessage)
 	case state.LostReason == locks.LostWaitTimeout:
-		p.writeProblem(pr, &problem{Code: lease.WaitTimeout})
+		p.writeProblem(pr, &apierr.Problem{Code: lease.WaitTimeout})
 	case slices.Contains([]lease.Code{lease.RoundDone, lease.RoundFailed, lease.RoundConflict}, lease.Code(state.LostReason)):
-		p.writeProblem(pr, &problem{Code: lease.Code(state.LostReason)})
+		p.writeProblem(pr, &apierr.Problem{Code: lease.Code(state.LostReason)})
 	default:
-		p.writeProblem(pr, &problem{
+		p.writeProblem(pr, &apierr.Problem{
 			Code:           lease.LeaseEnded,
 			LeaseEndReason: string(state.LostReason),
 			ReleaseMessage: state.LostMessage,
 			Detail:         "the lease was terminated before the lock was granted",
 		})
 	}
-	p.closeHold(pr, closeNotByClient)
+	p.closeHold(pr, service.CloseNotByClient)
 }
 
 // closeHold closes a hold. If the hold ever waited in a queue, it is closed in the background, because removing it from
 // the queue may still be in progress and can take a while.
-func (p *pipeline) closeHold(pr *pipelineRequest, reason holdCloseReason) {
-	if pr.hold.grantReported && pr.hold.reportedQueuePosition == 0 {
-		pr.hold.closeAndAudit(reason)
+func (p *pipeline) closeHold(pr *request, reason service.CloseReason) {
+	if pr.hold.GrantReported() && !pr.hold.QueueReported() {
+		pr.hold.CloseAndAudit(reason)
 	} else {
-		p.closingHolds.Go(func() { pr.hold.closeAndAudit(reason) })
+		p.closingHolds.Go(func() { pr.hold.CloseAndAudit(reason) })
 	}
 	p.untrackWaitingOrHolding(pr)
 }
 
 // recordHoldValidity records how long a granted hold remains valid, so that the next keepalive response can report it.
 // It also schedules a check for the time at which the hold would enter jeopardy or be lost without another renewal.
-func (p *pipeline) recordHoldValidity(pr *pipelineRequest, state *locks.HoldState) {
+func (p *pipeline) recordHoldValidity(pr *request, state *locks.HoldState) {
 	if state.LastRenewalCode == lease.OK {
 		pr.validUntil = p.batchTime + state.ValidFor
 		p.renewedHolds[pr] = struct{}{}
 	}
-	p.scheduleJeopardyCheck(timeUntilNextTransition(state) + time.Millisecond)
+	p.scheduleJeopardyCheck(service.TimeUntilNextTransition(state) + time.Millisecond)
 }
 
 // scheduleJeopardyCheck ensures that reportOverdueHolds runs within d. A successful renewal wakes up the pipeline, but
@@ -277,7 +281,7 @@ func (p *pipeline) reportOverdueHolds() {
 // nearly the same validity share one entry.
 func (p *pipeline) takeRenewedValidities() []api.LeaseValidity {
 	groups := []api.LeaseValidity{}
-	byValidity := func(a, b *pipelineRequest) int { return cmp.Compare(a.validUntil, b.validUntil) }
+	byValidity := func(a, b *request) int { return cmp.Compare(a.validUntil, b.validUntil) }
 	for _, pr := range slices.SortedFunc(maps.Keys(p.renewedHolds), byValidity) {
 		if pr.validUntil <= p.batchTime {
 			continue
@@ -318,20 +322,20 @@ func (p *pipeline) cancelRequest(id uint64) bool {
 
 // cancelHold notifies the client that a hold is over, and closes the hold. The effect on the lock is the same as if
 // the client had closed the direct connection of a hold stream, except that an abandoned grant is left to expire.
-func (p *pipeline) cancelHold(pr *pipelineRequest) {
+func (p *pipeline) cancelHold(pr *request) {
 	if p.closeIfAbandoned(pr) {
 		return
 	}
-	if pr.hold.grantReported {
+	if pr.hold.GrantReported() {
 		p.writeEvent(pr, "lost", 0, lease.ReasonDisconnected.String(), "")
 	} else {
 		p.writeOutcomeUnknown(pr)
 	}
-	p.closeHold(pr, closeByClientCancel)
+	p.closeHold(pr, service.CloseByClientCancel)
 }
 
 // markAbandoned keeps the lock of a request from being released. It is called as soon as the "abandon" has been read,
-// because the connection may close before the handler goroutine gets to respond (issue 65).
+// because the connection may close before the handler goroutine gets to respond.
 func (p *pipeline) markAbandoned(id uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -342,11 +346,27 @@ func (p *pipeline) markAbandoned(id uint64) {
 
 // closeIfAbandoned closes a granted hold that the client has abandoned, and reports whether it did so. The lock is left
 // to expire.
-func (p *pipeline) closeIfAbandoned(pr *pipelineRequest) bool {
-	if !pr.abandoned.Load() || !pr.hold.grantReported {
+func (p *pipeline) closeIfAbandoned(pr *request) bool {
+	if !pr.abandoned.Load() || !pr.hold.GrantReported() {
 		return false
 	}
 	pr.hold.MarkReleased() // stops the renewals without notifying the cluster
 	p.untrackWaitingOrHolding(pr)
 	return true
+}
+
+// confirmLeaderships handles a keepalive request that was read at the given time. The request accepts every offer, and
+// confirms every leadership, that the pipeline had reported to the client by then.
+func (p *pipeline) confirmLeaderships(readAt time.Time) {
+	for pr, reportedAt := range p.unconfirmedLeaders {
+		if readAt.Before(reportedAt) {
+			continue
+		}
+		if pr.hold.GrantReported() {
+			pr.hold.ConfirmGrant()
+		} else {
+			pr.hold.AcceptOffer()
+		}
+		delete(p.unconfirmedLeaders, pr)
+	}
 }

@@ -1,4 +1,4 @@
-package httpapi
+package convert
 
 import (
 	"encoding/json"
@@ -6,7 +6,6 @@ import (
 	"unicode/utf8"
 
 	"github.com/sidelock/sidelock/api"
-	"github.com/sidelock/sidelock/httpapi/convert"
 	"github.com/sidelock/sidelock/lease"
 )
 
@@ -16,14 +15,14 @@ func FuzzEncode_AnyText_IsValidJSON(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, s string) {
-		var e jsonBuffer
-		e.encode(api.Standby{Owner: s, Metadata: convert.Metadata([]lease.MetadataPair{{Key: s, Value: s}, {Key: s + "\xff"}})})
+		var e Buffer
+		e.Encode(api.Standby{Owner: s, Metadata: Metadata([]lease.MetadataPair{{Key: s, Value: s}, {Key: s + "\xff"}})})
 		var got api.Standby
-		if err := json.Unmarshal(e.data, &got); err != nil {
-			t.Fatalf("%v: %s", err, e.data)
+		if err := json.Unmarshal(e.Data, &got); err != nil {
+			t.Fatalf("%v: %s", err, e.Data)
 		}
 		if utf8.ValidString(s) && (got.Owner != s || got.Metadata[s] != s) {
-			t.Fatalf("%q became %s", s, e.data)
+			t.Fatalf("%q became %s", s, e.Data)
 		}
 	})
 }

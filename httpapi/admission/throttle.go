@@ -1,4 +1,4 @@
-package httpapi
+package admission
 
 import (
 	"context"
@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sidelock/sidelock/httpapi/apierr"
 	"github.com/sidelock/sidelock/httpapi/keys"
 	"github.com/sidelock/sidelock/internal/budget"
 	"github.com/sidelock/sidelock/raftnode"
@@ -37,21 +38,22 @@ const (
 // replicaLagBudget stands for the throttle in the metric of rejections.
 const replicaLagBudget = "requests_during_replica_lag"
 
-// lagThrottle limits the rate of each API key's requests or events while this node's replica lags.
+// LagThrottle limits the rate of each API key's requests or events while this node's replica lags. It is safe for
+// concurrent use.
 //
 // A follower receives and applies entries in sequence, and each step waits behind the requests in the run queue. The Raft
 // leader needs only a quorum and does not slow down, so a busy follower would fall ever further behind.
-type lagThrottle struct {
-	node     EventSource
-	keyring  *keys.Keyring
-	rate     throttleRate
-	buckets  sync.Map                  // from the budget.Caller of a key to its *tokenBucket
-	laggedAt atomic.Pointer[time.Time] // nil unless the throttle is active
+type LagThrottle struct {
+	isLagging func() bool
+	keyring   *keys.Keyring
+	rate      throttleRate
+	buckets   sync.Map                  // from the budget.Caller of a key to its *tokenBucket
+	laggedAt  atomic.Pointer[time.Time] // nil unless the throttle is active
 }
 
 // rateFactor returns the number by which the rates are multiplied, or 0 if they are unlimited.
-func (t *lagThrottle) rateFactor() int {
-	if t.node.IsReplicaLagging() {
+func (t *LagThrottle) rateFactor() int {
+	if t.isLagging() {
 		t.laggedAt.Store(new(time.Now()))
 		return 1
 	}
@@ -67,7 +69,7 @@ func (t *lagThrottle) rateFactor() int {
 }
 
 // timeFor returns how long an amount takes at the current multiple of a rate.
-func (t *lagThrottle) timeFor(amount, perSecond int) time.Duration {
+func (t *LagThrottle) timeFor(amount, perSecond int) time.Duration {
 	factor := t.rateFactor()
 	if factor == 0 {
 		return 0
@@ -76,7 +78,7 @@ func (t *lagThrottle) timeFor(amount, perSecond int) time.Duration {
 }
 
 // bucket returns nil if the caller is not being throttled. A single key never is, because there is no other to protect.
-func (t *lagThrottle) bucket(c budget.Caller) *tokenBucket {
+func (t *LagThrottle) bucket(c budget.Caller) *tokenBucket {
 	if c.KeyName() == "" || t.keyring.Len() == 1 || t.rateFactor() == 0 {
 		return nil
 	}
@@ -87,15 +89,15 @@ func (t *lagThrottle) bucket(c budget.Caller) *tokenBucket {
 	return b.(*tokenBucket)
 }
 
-// chargeBytes makes the caller's later requests wait for a body of the given size.
-func (t *lagThrottle) chargeBytes(c budget.Caller, size int) {
+// ChargeBytes makes the caller's later requests wait for a body of the given size.
+func (t *LagThrottle) ChargeBytes(c budget.Caller, size int) {
 	if b := t.bucket(c); b != nil {
 		b.charge(t.timeFor(size, t.rate.bytes))
 	}
 }
 
-// admit waits until the caller has no debt or the throttle has expired. It returns false if ctx is done first.
-func (t *lagThrottle) admit(ctx context.Context, c budget.Caller) bool {
+// Wait waits until the caller has no debt or the throttle has expired. It returns false if ctx is done first.
+func (t *LagThrottle) Wait(ctx context.Context, c budget.Caller) bool {
 	b := t.bucket(c)
 	if b == nil {
 		return true
@@ -143,46 +145,40 @@ func (b *tokenBucket) charge(cost time.Duration) {
 	b.paidOffAt = now.Add(min(debt+cost, maxThrottleDebt))
 }
 
-// throttleIfLagging makes an ordinary request wait for the [lagThrottle], and rejects it after [budget.ReserveTimeout].
-func (t *ticket) throttleIfLagging(ctx context.Context) *problem {
-	throttle := &t.api.throttle
-	if throttle.bucket(t.call.Account) == nil || t.cost == costScrape || t.mayKeepLock() {
+// Throttle makes an ordinary request wait for the [LagThrottle], and rejects it after [budget.ReserveTimeout].
+func (t *Ticket) Throttle(ctx context.Context) *apierr.Problem {
+	throttle := &t.controller.throttle
+	if throttle.bucket(t.caller) == nil || t.cost == CostScrape || t.cost.MayKeepLock() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, budget.ReserveTimeout)
 	defer cancel()
-	if throttle.admit(ctx, t.call.Account) {
+	if throttle.Wait(ctx, t.caller) {
 		return nil
 	}
-	return t.rejectByName(replicaLagBudget, raftnode.CodeOverloaded)
+	return t.Reject(replicaLagBudget, raftnode.CodeOverloaded)
 }
 
-// throttleHolderIfLagging delays a request that may keep a lock, but never rejects it. It must be called after
-// [ticket.chargeCost], whose slots limit how many large responses a caller gets before the first is charged.
-func (t *ticket) throttleHolderIfLagging(ctx context.Context) {
-	throttle := &t.api.holderThrottle
-	if throttle.bucket(t.call.Account) == nil || !t.mayKeepLock() {
+// ThrottleHolder delays a request that may keep a lock, but never rejects it. It must be called after
+// [Ticket.Admit], whose slots limit how many large responses a caller gets before the first is charged.
+func (t *Ticket) ThrottleHolder(ctx context.Context) {
+	throttle := &t.controller.holderThrottle
+	if throttle.bucket(t.caller) == nil || !t.cost.MayKeepLock() {
 		return
 	}
-	if t.mayMonitorConsulLock() { // its client must not miss a real loss
+	if t.cost == CostLockMonitor { // its client must not miss a real loss
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, maxWaitWhenOverloaded)
 		defer cancel()
 	}
-	throttle.admit(ctx, t.call.Account)
+	throttle.Wait(ctx, t.caller)
 }
 
-// chargeThrottle charges a request or response body to the throttle that applies to the request.
-func (t *ticket) chargeThrottle(size int) {
-	if a := t.api; a.holderThrottle.bucket(t.call.Account) != nil && t.mayKeepLock() {
-		a.holderThrottle.chargeBytes(t.call.Account, size)
+// ChargeThrottle charges a request or response body to the throttle that applies to the request.
+func (t *Ticket) ChargeThrottle(size int) {
+	if c := t.controller; c.holderThrottle.bucket(t.caller) != nil && t.cost.MayKeepLock() {
+		c.holderThrottle.ChargeBytes(t.caller, size)
 	} else {
-		a.throttle.chargeBytes(t.call.Account, size)
+		c.throttle.ChargeBytes(t.caller, size)
 	}
-}
-
-// mayKeepLock reports whether a client may need the request to keep a lock.
-func (t *ticket) mayKeepLock() bool {
-	c := t.cost
-	return c == costHold || c == costPipeline || t.isEssential() || t.mayMonitorConsulLock()
 }

@@ -1,11 +1,10 @@
-package httpapi
+package service
 
 import (
 	"reflect"
 	"testing"
 
 	"github.com/go-json-experiment/json"
-
 	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/lease"
 )

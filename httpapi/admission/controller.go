@@ -1,0 +1,119 @@
+// Package admission decides which requests a sidecar serves when it is overloaded.
+//
+// Every request is charged to its caller before it uses memory or a slot (docs/adr/0025). Its route declares a [Cost],
+// and its [Ticket] holds what it has reserved from the budgets of the [Controller]. Whatever depends on the size of the
+// data is charged by the only functions that provide the data: those that read a body, run a query or send a response.
+package admission
+
+import (
+	"context"
+	"log/slog"
+	"runtime"
+
+	"github.com/sidelock/sidelock/httpapi/keys"
+	"github.com/sidelock/sidelock/httpapi/limits"
+	"github.com/sidelock/sidelock/internal/budget"
+)
+
+// Config is the configuration of a [Controller]. Only Keys is optional.
+type Config struct {
+	// ConnectionLimit is the maximum number of client connections. The request limit is lower, so that some
+	// connections always remain for renewals, releases and probes.
+	ConnectionLimit  int
+	Keys             *keys.Keyring
+	IsReplicaLagging func() bool
+	// RecordRejection counts a rejection by the names of the budget and the API key. It must not block.
+	RecordRejection func(budget, key string)
+	Logger          *slog.Logger
+}
+
+// Controller holds everything that the callers of one API share. It is safe for concurrent use.
+//
+// The exported fields cover what a request turns out to need while it runs. The others are charged by its [Ticket].
+type Controller struct {
+	Watches        *budget.Budget // event streams and blocking queries
+	RoundDeletions *budget.Budget // one slot, because these commands are expensive to apply
+	StateEncoder   *budget.Budget // one slot, because hundreds of streams encoding at once would delay all requests
+	Bodies         *budget.Budget // bytes of large request bodies, until they are decoded
+	ValueWrites    *budget.Budget // bytes of large values, until they are stored
+	Reads          *budget.Budget // bytes of large results, until they are encoded
+
+	PipelineRunning  *budget.Budget // non-blocking pipelined requests
+	PipelineRenewals *budget.Budget // renewals and releases that exceed their share of PipelineRunning
+	PipelineWaiting  *budget.Budget // pipelined requests that wait for a lock
+	PipelineHolds    *budget.Budget // locks held through pipelines
+	PipelineResumes  *budget.Budget // bytes of the commands that resume them
+
+	UpstreamDials UpstreamDials
+	EventThrottle LagThrottle // separate, so that a key's event streams cannot starve its requests
+	Garbage       limits.GarbageLimiter
+
+	requests      *budget.Budget // requests in progress, including streams
+	streams       *budget.Budget // hold streams, event streams and pipelines
+	leaseRequests *budget.Budget // requests whose result lists the claims of a lease
+	scrapes       *budget.Budget // requests for which metrics are being rendered
+	runQueue      *budget.Budget // goroutines that have yielded the processor; see Yield
+	headers       *budget.Budget // bytes of large request headers, until the request completes
+	responses     *budget.Budget // bytes of large responses and frames, while clients receive them
+
+	throttle       LagThrottle
+	holderThrottle LagThrottle // separate, so that reads and events cannot delay renewals
+
+	config Config
+	all    []*budget.Budget
+}
+
+// NewController returns a Controller with nothing reserved.
+func NewController(config Config) *Controller {
+	newThrottle := func(rate throttleRate) LagThrottle {
+		return LagThrottle{isLagging: config.IsReplicaLagging, keyring: config.Keys, rate: rate}
+	}
+	c := &Controller{
+		config:         config,
+		throttle:       newThrottle(ordinaryRate),
+		holderThrottle: newThrottle(holderRate),
+		EventThrottle:  newThrottle(ordinaryRate),
+	}
+	connections := config.ConnectionLimit
+	add := func(one *budget.Budget) *budget.Budget {
+		c.all = append(c.all, one)
+		return one
+	}
+	// One caller's requests, including its margin, leave room for all the streams that another may have to resume.
+	c.requests = add(budget.NewSlotsWithOverdraft("requests", connections-connections*3/16,
+		budget.Overdraft{Margin: connections / 32, HardLimit: connections * 31 / 32}))
+	c.Watches = add(budget.NewSlots("watches", min(MaxWatches, connections/4)))
+	c.streams = add(budget.NewSlotsWithOverdraft("streams", MaxStreams-reservedStreams,
+		budget.Overdraft{Margin: reservedStreams, HardLimit: maxStreamsWithResumed}))
+	c.leaseRequests = add(budget.NewSlots("lease_requests", maxLeaseRequests))
+	c.RoundDeletions = add(budget.New("round_deletions", 1))
+	c.scrapes = add(budget.New("scrapes", maxScrapes))
+	c.StateEncoder = add(budget.New("state_encoder", 1))
+	c.runQueue = add(budget.New("run_queue", maxYielding))
+	c.PipelineRunning = add(budget.NewSlots("pipeline_requests", MaxPipelineRunningRequests))
+	c.PipelineRenewals = add(budget.NewSlots("pipeline_renewals", MaxPipelineRunningRequests/4))
+	c.PipelineWaiting = add(budget.NewSlots("pipeline_waiters", MaxPipelineWaitingRequests))
+	c.PipelineHolds = add(budget.NewSlotsWithOverdraft("pipeline_holds", MaxPipelineHolds,
+		budget.Overdraft{Margin: MaxPipelineWaitingRequests, HardLimit: maxPipelineHoldsWithResumed}))
+	c.PipelineResumes = add(budget.New("pipeline_resumes", resumeBudgetBytes))
+	c.headers = add(budget.New("request_headers", headerBudgetBytes))
+	c.Bodies = add(budget.New("request_bodies", RequestBodyBudgetBytes))
+	c.ValueWrites = add(budget.New("value_writes", ValueWriteBudgetBytes))
+	c.Reads = add(budget.New("reads", ReadBudgetBytes))
+	c.responses = add(budget.New("responses", ResponseBudgetBytes))
+	return c
+}
+
+// Yield lets other goroutines run, and shares CPU time by caller. The Go scheduler shares it by goroutine, so hundreds
+// of busy connections would delay every step of a renewal. Here they wait for a slot instead of in the run queue. No slot
+// is held while blocking, so the wait needs no timeout.
+func (c *Controller) Yield(caller budget.Caller) {
+	defer c.runQueue.Await(context.Background(), caller, 1).Release()
+	runtime.Gosched()
+}
+
+// Budgets returns all budgets except those of UpstreamDials. The caller must not modify the slice.
+func (c *Controller) Budgets() []*budget.Budget { return c.all }
+
+// OpenStreams returns the number of open hold streams, event streams and pipelines.
+func (c *Controller) OpenStreams() int { return c.streams.Used() }

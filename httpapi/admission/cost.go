@@ -1,0 +1,38 @@
+package admission
+
+// Cost declares what the requests of a route are charged before their handler runs. Each takes a request slot. The zero
+// value is not a valid cost.
+type Cost uint8
+
+const (
+	// CostRequest is an ordinary request, which is rejected if its caller gets no request slot.
+	CostRequest Cost = iota + 1
+	// CostEssential is a renewal, a release, a probe or an administrator's remedy. It is never rejected, so that overload
+	// does not cost clients their locks.
+	CostEssential
+	// CostLeaseCreation and CostLeaseUpdate are like the two above, but their results can list hundreds of names, so
+	// only a limited number run at a time.
+	CostLeaseCreation
+	CostLeaseUpdate
+	// CostLockMonitor is a read whose rejection a Consul client may take as the loss of its lock, so it is served
+	// without a slot. Unlike an essential request, it must not wait indefinitely, or its client would miss a real loss.
+	CostLockMonitor
+	// CostHold and CostPipeline take a stream slot.
+	CostHold
+	CostPipeline
+	// CostEventStream takes a stream slot and a watch.
+	CostEventStream
+	// CostReport and CostLargeReport reserve memory for a response that is built from this node's own data.
+	CostReport
+	CostLargeReport
+	// CostScrape takes one of the slots for rendering metrics, and needs no request slot.
+	CostScrape
+)
+
+// IsEssential reports whether a request must be served even if its caller exceeds its share.
+func (c Cost) IsEssential() bool { return c == CostEssential || c == CostLeaseUpdate }
+
+// MayKeepLock reports whether a client may need the request to keep a lock.
+func (c Cost) MayKeepLock() bool {
+	return c.IsEssential() || c == CostHold || c == CostPipeline || c == CostLockMonitor
+}

@@ -1,0 +1,106 @@
+package httpapi
+
+import (
+	"net/http"
+	"net/url"
+	"slices"
+
+	"github.com/gin-gonic/gin"
+	"github.com/sidelock/sidelock/httpapi/admission"
+	"github.com/sidelock/sidelock/httpapi/apierr"
+	"github.com/sidelock/sidelock/httpapi/keys"
+	"github.com/sidelock/sidelock/httpapi/pipeline"
+)
+
+// route describes one endpoint of the API.
+type route struct {
+	method        string // a GET route also serves HEAD
+	path          string
+	operationID   string    // name in metrics and in openapi.yaml
+	description   string    // summary in the list of endpoints
+	requiredVerbs keys.Verb // selects the gin group
+	cost          admission.Cost
+	handler       handler
+
+	// The remaining fields are optional.
+
+	status      int                             // replaces 200 for a successful operation
+	costByQuery func(url.Values) admission.Cost // replaces cost if the request has a query string
+	largeBody   bool                            // the body carries a lock's value
+	onOpsAddr   bool                            // the route is also served on --ops-addr
+	consul      bool                            // the route belongs to the Consul-compatible API
+	// rejectWhenDraining marks routes that start new work, which a sidecar rejects while it is shutting down. A request
+	// with a lease ID is still passed to the node, because its client may be resuming a lock that it already holds or
+	// waits for.
+	rejectWhenDraining bool
+}
+
+// The permissions that a route can require when API keys are enabled. The caller's key must have at least one of the
+// route's verbs. If the path has a :name parameter, the key's prefixes must also cover that name.
+//
+// Without API keys, a route with exactly needsAdmin is served only on the admin socket, and all others are open.
+const (
+	needsNoKey   keys.Verb = 0 // no key required
+	needsRead              = keys.Read
+	needsWrite             = keys.Write
+	needsAdmin             = keys.Admin
+	needsAnyVerb           = needsRead | needsWrite | needsAdmin
+)
+
+// apiDialect abstracts the differences between the native and Consul APIs: how clients send names and
+// credentials, and how they receive errors.
+type apiDialect struct {
+	resourceName func(gin.Params) (string, bool)               // returns the name in the path, if any
+	apiKey       func(*http.Request) (string, *apierr.Problem) // returns the API key, or "" if there is none
+	sendError    func(*gin.Context, *apierr.Problem)           // sends an error
+
+	missingKeyDetail string // explains how to send an API key
+}
+
+var nativeDialect = apiDialect{
+	resourceName:     func(path gin.Params) (string, bool) { return path.Get("name") },
+	apiKey:           bearerToken,
+	sendError:        sendProblemJSON,
+	missingKeyDetail: "missing API key; send the header Authorization: Bearer KEY",
+}
+
+func (r *route) dialect() *apiDialect {
+	if r.consul {
+		return &consulDialect
+	}
+	return &nativeDialect
+}
+
+// enabledRoutes returns the routes to serve, with or without the Consul-compatible ones.
+func enabledRoutes(withConsul bool) []route {
+	if withConsul {
+		return routes
+	}
+	return slices.DeleteFunc(slices.Clone(routes), func(r route) bool { return r.consul })
+}
+
+// ignoresBody reports whether the body of a request is left unread. A caller without a key must not use memory for one.
+func (r *route) ignoresBody() bool { return r.handler.ignoresBody || r.requiredVerbs == needsNoKey }
+
+// streamsBody reports whether the handler reads the body while it responds.
+func (r *route) streamsBody() bool { return r.operationID == pipeline.OperationID }
+
+// costOf returns the cost of a request for u.
+func (r *route) costOf(u *url.URL) admission.Cost {
+	if r.costByQuery != nil && u.RawQuery != "" {
+		return r.costByQuery(u.Query())
+	}
+	return r.cost
+}
+
+// methods returns the HTTP methods that the route serves.
+func (r *route) methods() []string {
+	methods := []string{r.method}
+	if r.method == http.MethodGet {
+		methods = append(methods, http.MethodHead)
+	}
+	if r.onOpsAddr { // HAProxy's `option httpchk` sends OPTIONS
+		methods = append(methods, http.MethodOptions)
+	}
+	return methods
+}
