@@ -1,6 +1,6 @@
 # The contract of the sidelock HTTP API. After a change, regenerate docs/reference/http-api.md:
 #
-#   go test ./tools/apiref -update
+#   go test -tags e2e ./tools/apiref -update
 openapi: 3.1.0
 info:
   title: sidelock

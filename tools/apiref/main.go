@@ -4,7 +4,7 @@
 //
 // A test checks that docs/reference/http-api.md matches this output, and rewrites the page on request:
 //
-//	go test ./tools/apiref -update
+//	go test -tags e2e ./tools/apiref -update
 //
 // The generator supports only the OpenAPI constructs that the specification uses. It fails on any other construct, so
 // the page cannot silently omit part of the specification.

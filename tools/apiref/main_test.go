@@ -1,3 +1,5 @@
+//go:build e2e
+
 package main
 
 import (
@@ -45,7 +47,7 @@ func TestReference_MatchesSpec(t *testing.T) {
 		}
 	}
 	if readFile(t, pagePath) != want {
-		t.Error("docs/reference/http-api.md is out of date; run go test ./tools/apiref -update")
+		t.Error("docs/reference/http-api.md is out of date; run go test -tags e2e ./tools/apiref -update")
 	}
 }
 

@@ -43,7 +43,7 @@ func generate(source []byte) (string, error) {
 
 func (p *page) writeIntroduction(sections []*section) {
 	info := p.root.require("info")
-	p.block("<!-- Generated from api/openapi.yaml. Edit that file, then run `go test ./tools/apiref -update`. -->")
+	p.block("<!-- Generated from api/openapi.yaml. Edit it, then run `go test -tags e2e ./tools/apiref -update`. -->")
 	p.block("# HTTP API reference")
 	p.paragraph(markdownText(info.get("summary")), "This page lists every endpoint, error code and schema.",
 		"For a walkthrough with curl, start with the [HTTP API guide](../guides/http-api.md).")
