@@ -435,3 +435,24 @@ func TestBulkResponses_CollectorFallsBehind_HeapStaysBounded(t *testing.T) {
 		}
 	}
 }
+
+// net/http can keep the headers long after the handler has returned, when no budget covers the response anymore.
+func TestResponse_Headers_DoNotRetainTheBody(t *testing.T) {
+	page := make([]byte, 1<<20)
+	large := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(page) })
+	handler := httpapi.New(httpapi.Config{Node: newFakeNode(), MetricsHandler: large}).Handler()
+	before := heapInUse()
+	var headers []http.Header
+	for range 32 {
+		w := httptest.NewRecorder()
+		handler.ServeHTTP(w, formRequest("GET", "/metrics", ""))
+		if w.Body.Len() != len(page) {
+			t.Fatalf("status %d with %d bytes", w.Code, w.Body.Len())
+		}
+		headers = append(headers, w.Header())
+	}
+	if retained := (heapInUse() - before) / len(headers); retained > len(page)/2 {
+		t.Errorf("the headers of a response retain %d bytes", retained)
+	}
+	runtime.KeepAlive(headers)
+}
