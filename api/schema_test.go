@@ -258,7 +258,7 @@ func TestResponseSchemas_HaveGoTypes(t *testing.T) {
 			return strings.Contains(string(r), "schemas/"+name+"'")
 		})
 		if _, typed := goTypes[name]; !typed && !asked && s.Properties != nil {
-			t.Errorf("the schema %s has no type in this package", name)
+			t.Errorf("the schema %s has no type in this package; declare one and add it to goTypes", name)
 		}
 	}
 }

@@ -33,7 +33,7 @@ const (
 func readBody(c *gin.Context) ([]byte, *apierr.Problem) {
 	req := requestOf(c)
 	r := c.Request
-	if req.route.ignoresBody() || req.route.streamsBody() {
+	if req.route.ignoresBody() || req.route.handler.streamsBody {
 		return nil, nil
 	}
 	maxBytes := int64(MaxBodyBytes)
@@ -63,7 +63,8 @@ func readBody(c *gin.Context) ([]byte, *apierr.Problem) {
 			closeConnAfterResponse(c)
 			return nil, p
 		}
-		req.ticket.AllowEviction(req.ticket.BodyMemory, func() { _ = responseController(c).SetReadDeadline(time.Now()) })
+		control := responseController(c) // the eviction runs in another goroutine, which must not use c
+		req.ticket.AllowEviction(req.ticket.BodyMemory, func() { _ = control.SetReadDeadline(time.Now()) })
 		defer req.ticket.BodyMemory.DisableEviction()
 	}
 	body, p := readBodyLimited(c.Writer, r, start, maxBytes)

@@ -26,7 +26,7 @@ func listedEndpoints(t *testing.T, handler http.Handler) []api.Endpoint {
 	return index.Endpoints
 }
 
-// An endpoint or parameter without an entry in requiredFeatureLevel could be used before all nodes understand it. Until a
+// An endpoint or parameter without an entry in RequiredFeatureLevel could be used before all nodes understand it. Until a
 // level is released, -update may rewrite its golden file.
 func TestFeatureLevel_EndpointsAndParameters_MatchGolden(t *testing.T) {
 	node := newFakeNode()
@@ -41,7 +41,7 @@ func TestFeatureLevel_EndpointsAndParameters_MatchGolden(t *testing.T) {
 		slices.Sort(calls)
 		file := fmt.Sprintf("calls-%d.txt", level)
 		if !slices.Equal(golden.CheckContainsLines(t, file, calls), calls) {
-			t.Errorf("%s differs: if %s is released, new calls and parameters need a later level in since: see docs/internals/design.md",
+			t.Errorf("%s differs: if %s is released, new calls and parameters need a later level; see docs/internals/design.md",
 				file, level.FirstRelease())
 		}
 	}

@@ -9,7 +9,6 @@ import (
 	"github.com/sidelock/sidelock/httpapi/admission"
 	"github.com/sidelock/sidelock/httpapi/apierr"
 	"github.com/sidelock/sidelock/httpapi/keys"
-	"github.com/sidelock/sidelock/httpapi/pipeline"
 )
 
 // route describes one endpoint of the API.
@@ -28,7 +27,6 @@ type route struct {
 	costByQuery func(url.Values) admission.Cost // replaces cost if the request has a query string
 	largeBody   bool                            // the body carries a lock's value
 	onOpsAddr   bool                            // the route is also served on --ops-addr
-	consul      bool                            // the route belongs to the Consul-compatible API
 	// rejectWhenDraining marks routes that start new work, which a sidecar rejects while it is shutting down. A request
 	// with a lease ID is still passed to the node, because its client may be resuming a lock that it already holds or
 	// waits for.
@@ -65,7 +63,7 @@ var nativeDialect = apiDialect{
 }
 
 func (r *route) dialect() *apiDialect {
-	if r.consul {
+	if r.handler.consul {
 		return &consulDialect
 	}
 	return &nativeDialect
@@ -76,14 +74,11 @@ func enabledRoutes(withConsul bool) []route {
 	if withConsul {
 		return routes
 	}
-	return slices.DeleteFunc(slices.Clone(routes), func(r route) bool { return r.consul })
+	return slices.DeleteFunc(slices.Clone(routes), func(r route) bool { return r.handler.consul })
 }
 
 // ignoresBody reports whether the body of a request is left unread. A caller without a key must not use memory for one.
 func (r *route) ignoresBody() bool { return r.handler.ignoresBody || r.requiredVerbs == needsNoKey }
-
-// streamsBody reports whether the handler reads the body while it responds.
-func (r *route) streamsBody() bool { return r.operationID == pipeline.OperationID }
 
 // costOf returns the cost of a request for u.
 func (r *route) costOf(u *url.URL) admission.Cost {

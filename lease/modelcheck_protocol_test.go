@@ -472,7 +472,7 @@ func (m *mover) endWait() bool {
 	return true
 }
 
-// disconnect closes a hold that the client itself has closed or canceled (closeOptions, Close). The sidecar may have
+// disconnect closes a hold that the client itself has closed or canceled (CloseOptions, Close). The sidecar may have
 // written a grant that the client has not read.
 func (m *mover) disconnect(grantWritten, local bool) bool {
 	conn := m.conn

@@ -29,7 +29,7 @@ type Config struct {
 
 // Controller holds everything that the callers of one API share. It is safe for concurrent use.
 //
-// The exported fields cover what a request turns out to need while it runs. The others are charged by its [Ticket].
+// A field is exported if a request can turn out to need it after its [Ticket] was admitted.
 type Controller struct {
 	Watches        *budget.Budget // event streams and blocking queries
 	RoundDeletions *budget.Budget // one slot, because these commands are expensive to apply
@@ -82,7 +82,7 @@ func NewController(config Config) *Controller {
 	// One caller's requests, including its margin, leave room for all the streams that another may have to resume.
 	c.requests = add(budget.NewSlotsWithOverdraft("requests", connections-connections*3/16,
 		budget.Overdraft{Margin: connections / 32, HardLimit: connections * 31 / 32}))
-	c.Watches = add(budget.NewSlots("watches", min(MaxWatches, connections/4)))
+	c.Watches = add(budget.NewSlots("watches", min(maxWatches, connections/4)))
 	c.streams = add(budget.NewSlotsWithOverdraft("streams", MaxStreams-reservedStreams,
 		budget.Overdraft{Margin: reservedStreams, HardLimit: maxStreamsWithResumed}))
 	c.leaseRequests = add(budget.NewSlots("lease_requests", maxLeaseRequests))

@@ -1,7 +1,7 @@
 package admission
 
-// Cost declares what the requests of a route are charged before their handler runs. Each takes a request slot. The zero
-// value is not a valid cost.
+// Cost declares what the requests of a route are charged before their handler runs. Each takes a request slot if one
+// is available. The zero value is not a valid cost.
 type Cost uint8
 
 const (

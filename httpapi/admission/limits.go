@@ -6,8 +6,8 @@ import "time"
 const (
 	// MaxStreams is the maximum number of open hold streams, event streams and pipelines.
 	MaxStreams = 1000
-	// MaxWatches is the maximum number of open event streams and blocking queries.
-	MaxWatches = 500
+	// maxWatches is the maximum number of open event streams and blocking queries.
+	maxWatches = 500
 	// MaxPipelineRunningRequests is the maximum number of non-blocking requests in progress across all pipelines.
 	MaxPipelineRunningRequests = 1024
 	// MaxPipelineWaitingRequests is the maximum number of requests that wait for a lock across all pipelines.

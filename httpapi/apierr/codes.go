@@ -12,10 +12,10 @@ import (
 )
 
 const (
-	// DefaultRetryAfter is the Retry-After value if the state machine does not suggest one.
-	DefaultRetryAfter = 1 * time.Second
-	// MaxRetryAfter caps the Retry-After value, because a holder may release its lock long before its lease expires.
-	MaxRetryAfter = 15 * time.Second
+	// defaultRetryAfter is the Retry-After value if the state machine does not suggest one.
+	defaultRetryAfter = 1 * time.Second
+	// maxRetryAfter caps the Retry-After value, because a holder may release its lock long before its lease expires.
+	maxRetryAfter = 15 * time.Second
 )
 
 // errorCodeInfo describes how an error code is reported over HTTP.

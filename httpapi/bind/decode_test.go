@@ -40,7 +40,7 @@ func TestDecode_QueryFormAndJSON_AreEquivalent(t *testing.T) {
 	want.Value.Val, want.Value.Given = "http://x:1/", true
 	want.Limit, want.Round, want.MaxAttempts = 1, "mon 1", 2
 	for name, in := range map[string][3]string{
-		"query": {asForm, "", ""}, "form": {"", FormMediaType, asForm}, "JSON": {"", JSONMediaType, asJSON},
+		"query": {asForm, "", ""}, "form": {"", formMediaType, asForm}, "JSON": {"", jsonMediaType, asJSON},
 		"JSON with charset": {"", "application/json;charset=\"utf-8\"", asJSON},
 	} {
 		got, p := decodeString(in[0], in[1], in[2])
@@ -69,7 +69,7 @@ func TestDecode_InvalidParameter_IsNamed(t *testing.T) {
 		{"metadata.a=1&metadata.a=1", "", "metadata", "duplicate parameter metadata.\"a\""},
 		{"limit=1&mode=shared", "", "limit", "not both"},
 	} {
-		_, p := decodeString(tc.query, JSONMediaType, tc.body)
+		_, p := decodeString(tc.query, jsonMediaType, tc.body)
 		if p == nil {
 			t.Errorf("%s %s: accepted", tc.query, tc.body)
 			continue
@@ -83,7 +83,7 @@ func TestDecode_InvalidParameter_IsNamed(t *testing.T) {
 // curl -d '{"ttl":"60s"}' sends a form.
 func TestDecode_JSONAsForm_NamesTheHeader(t *testing.T) {
 	for _, body := range []string{`{"ttl":"60s"}`, " \n{\"value\":\"a=b\"}", "{"} {
-		if _, p := decodeString("", FormMediaType, body); p == nil || !strings.Contains(p.Detail, "Content-Type: "+JSONMediaType) {
+		if _, p := decodeString("", formMediaType, body); p == nil || !strings.Contains(p.Detail, "Content-Type: "+jsonMediaType) {
 			t.Errorf("%s: %+v", body, p)
 		}
 	}
@@ -95,7 +95,7 @@ func TestDecode_Errors_OmitLeaseIDs(t *testing.T) {
 		{"lease=" + secret + "!", ""}, {"lease=" + secret + "&lease=" + secret, ""}, {"lease=" + secret, `{"lease":"` + secret + `"}`},
 		{"", `{"lease":"` + secret + "\xff" + `"}`}, {"", `{"lease":"` + secret}, {"lease=" + secret + "%zz", ""}, {"lease=" + secret + ";", ""},
 	} {
-		_, p := decodeString(in[0], JSONMediaType, in[1])
+		_, p := decodeString(in[0], jsonMediaType, in[1])
 		if p == nil || strings.Contains(p.Detail, secret) || strings.Contains(p.Param, secret) {
 			t.Errorf("%v: %+v", in, p)
 		}
@@ -107,9 +107,9 @@ func FuzzDecode(f *testing.F) {
 	f.Add("metadata.a=%41&mode=shared", "ttl=1m&lease=0123456789012345678901", false)
 	f.Add("a;b", `{"ttl":null}`, true)
 	f.Fuzz(func(t *testing.T, query, body string, asJSON bool) {
-		media := FormMediaType
+		media := formMediaType
 		if asJSON {
-			media = JSONMediaType
+			media = jsonMediaType
 		}
 		v, p := decodeString(query, media, body)
 		if p != nil {

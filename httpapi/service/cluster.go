@@ -15,8 +15,8 @@ import (
 	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
-// RemoveMemberTimeout is the time allowed to remove a member from the cluster and, if necessary, to replace it.
-const RemoveMemberTimeout = 15 * time.Second
+// removeMemberTimeout is the time allowed to remove a member from the cluster and, if necessary, to replace it.
+const removeMemberTimeout = 15 * time.Second
 
 // ClusterRequest is the request for this node's view of the cluster.
 type ClusterRequest struct {
@@ -172,7 +172,7 @@ func (s *Service) RemoveMember(ctx context.Context, call *Call, in *RemoveMember
 		return nil, &apierr.Problem{Code: api.CodeNoSuchMember}
 	}
 	removed := memberByID(s.Node, id) // look it up first; it is no longer listed after the removal
-	limited, cancel := context.WithTimeout(ctx, RemoveMemberTimeout)
+	limited, cancel := context.WithTimeout(ctx, removeMemberTimeout)
 	defer cancel()
 	call.Proposed = true
 	if err := s.Node.RemoveMember(limited, id); err != nil {

@@ -15,7 +15,7 @@ import (
 // third of the lease's TTL if that is shorter. The interval is part of httpapi.DeadClientTimeout.
 const HoldKeepAliveInterval = 5 * time.Second
 
-// Hold wraps a hold and tracks what its client has been notified of. It decides which state change to report
+// Hold wraps a [locks.Hold] and tracks what its client has been notified of. It decides which state change to report
 // next, and whether closing the hold releases the lock. Hold streams and pipelines share this logic, and differ only
 // in how they encode the changes.
 //
