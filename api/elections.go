@@ -73,6 +73,8 @@ type TransferResponse struct {
 	Token     uint64       `json:"token"` // of the former leader
 	Successor string       `json:"successor"`
 	FreeIn    Milliseconds `json:"free_in_ms"` // maximum time that the former leader has to stop
+
+	AlsoRevoked []RevokedGrant `json:"also_revoked,omitzero"` // the other grants of the same lease
 }
 
 // LeaderHealthResponse is the successful response to /health/leader/NAME. A sidecar sends it only if the current leader

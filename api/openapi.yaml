@@ -395,7 +395,7 @@ paths:
       description: >-
         Revokes the grant that has this fencing token, without requiring its lease ID. The holder is notified
         immediately. The lock becomes available when the holder releases it, or after `free_in_ms` at the latest.
-        A grant of several locks is revoked as a whole, so the API key's prefixes must cover all of them.
+        This ends the whole lease, so the API key's prefixes must cover everything that the lease holds or waits for.
       requestBody:
         content:
           application/x-www-form-urlencoded: {schema: {$ref: '#/components/schemas/ForceReleaseRequest'}}
@@ -1000,7 +1000,7 @@ paths:
       operationId: lease_release
       tags: [Leases]
       summary: Release a lease
-      description: Releases the lease and everything that it holds.
+      description: Releases the lease and everything that it holds, or still blocks after a force release or a transfer.
       security: [{apiKey: [write]}, {}]
       responses:
         '200':
@@ -1259,6 +1259,7 @@ paths:
       description: >-
         Revokes the leadership that has this fencing token, without requiring its lease ID. The leader is notified
         immediately. The next candidate takes over when the former leader resigns, or after `free_in_ms` at the latest.
+        This ends the whole lease, so the API key's prefixes must cover everything that the lease holds or waits for.
       requestBody:
         content:
           application/x-www-form-urlencoded: {schema: {$ref: '#/components/schemas/ForceReleaseRequest'}}
@@ -1297,6 +1298,7 @@ paths:
         standby is suitable, the leader is left alone. The successor takes over when the former leader resigns, or after
         `free_in_ms` at the latest. The transfer is complete when the election's `leader` has a greater token and its
         `transfer` is `confirmed`. A retry of a request that has taken effect fails with `stale_token`.
+        A transfer ends the leader's lease, so the API key's prefixes must cover everything that the lease holds or waits for.
       requestBody:
         content:
           application/x-www-form-urlencoded: {schema: {$ref: '#/components/schemas/TransferRequest'}}
@@ -3633,6 +3635,20 @@ components:
         free_in_ms:
           $ref: '#/components/schemas/Milliseconds'
           description: The maximum time until the resource becomes available. The former holder may release it sooner.
+        also_revoked:
+          type: array
+          items: {$ref: '#/components/schemas/RevokedGrant'}
+          description: The other grants of the same lease. It is omitted if there are none.
+    RevokedGrant:
+      description: >-
+        A grant that has ended because another grant of its lease was revoked. Its resource stays unavailable until the
+        former holder releases it or the lease would have expired, even with `immediate`.
+      type: object
+      required: [kind, name, token]
+      properties:
+        kind: {type: string, x-extensible-enum: [lock, election], description: Whether the resource is a lock or an election.}
+        name: {$ref: '#/components/schemas/Name', description: The name of the lock or election.}
+        token: {$ref: '#/components/schemas/Token', description: The fencing token of the grant.}
     TransferResponse:
       description: The response to starting a leadership transfer.
       type: object
@@ -3646,6 +3662,10 @@ components:
         free_in_ms:
           $ref: '#/components/schemas/Milliseconds'
           description: The maximum time until the successor takes over. The former leader may resign sooner.
+        also_revoked:
+          type: array
+          items: {$ref: '#/components/schemas/RevokedGrant'}
+          description: The other grants of the same lease. It is omitted if there are none.
     HistoryEvent:
       description: An event in the history of a lock or election.
       type: object

@@ -20,6 +20,7 @@ var goTypes = map[string]any{
 	"LockGrant":            api.LockGrant{},
 	"ReleaseResponse":      api.ReleaseResponse{},
 	"ForceReleaseResponse": api.ForceReleaseResponse{},
+	"RevokedGrant":         api.RevokedGrant{},
 	"TransferResponse":     api.TransferResponse{},
 	"Lock":                 api.Lock{},
 	"LockSummary":          api.Lock{},

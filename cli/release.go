@@ -49,7 +49,8 @@ func (r *releaseCommand) Run(ctx context.Context, inv *invocation) error {
 	case r.Message == "" || r.Name != "" && r.Token == 0:
 		return r.dryRunError(grants)
 	}
-	released, longest, err := r.releaseAll(ctx, cl, grants)
+	released, longest, others, err := r.releaseAll(ctx, cl, grants)
+	printAlsoRevoked(inv, r.unselected(others, grants))
 	switch {
 	case errors.Is(err, client.ErrOutcomeUnknown) && errors.Is(err, client.ErrStaleToken):
 		return unknownOutcomeError("none of the selected grants is still active. This command revoked %d of %d; it may "+
@@ -70,6 +71,28 @@ func (r *releaseCommand) Run(ctx context.Context, inv *invocation) error {
 	inv.out.printLine("revoked %s; free when the holder releases it, in %s at the latest", formatCount(released, "grant"),
 		formatDuration(longest.Duration()))
 	return nil
+}
+
+// unselected returns the revoked grants that the flags did not select, without duplicates.
+func (r *releaseCommand) unselected(revoked []api.RevokedGrant, selected []namedGrant) (others []api.RevokedGrant) {
+	seen := map[api.RevokedGrant]bool{}
+	for _, g := range selected {
+		seen[api.RevokedGrant{Kind: r.Kind, Name: g.name, Token: g.Token}] = true
+	}
+	for _, g := range revoked {
+		if !seen[g] {
+			seen[g] = true
+			others = append(others, g)
+		}
+	}
+	return others
+}
+
+func printAlsoRevoked(inv *invocation, grants []api.RevokedGrant) {
+	for _, g := range grants {
+		inv.out.printLine("also revoked %s %s (token %d) of the same lease; it is blocked until it is released or expires",
+			replaceUnprintable(g.Kind), formatName(g.Name), g.Token)
+	}
 }
 
 func (r *releaseCommand) noSuchGrantError() error {
@@ -153,14 +176,14 @@ func stopHolderAdvice(h api.Holder) string {
 // maxConcurrentReleases is how many force-release requests the command has in flight at a time.
 const maxConcurrentReleases = 32
 
-// releaseAll force-releases grants concurrently. It returns how many it released, and how long it can take until
-// all of their resources are free.
+// releaseAll force-releases grants concurrently. It returns how many it released, how long it can take until
+// all of their resources are free, and the other grants of their leases.
 //
 // A grant that no longer exists is not counted and is normally not an error. But if a response was lost, an
 // earlier attempt of this command may have released the grant. The error then matches both ErrStaleToken and
 // ErrOutcomeUnknown.
 func (r *releaseCommand) releaseAll(ctx context.Context, cl *admin.Admin, grants []namedGrant) (released int,
-	longest api.Milliseconds, failed error) {
+	longest api.Milliseconds, others []api.RevokedGrant, failed error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var (
@@ -180,6 +203,7 @@ func (r *releaseCommand) releaseAll(ctx context.Context, cl *admin.Admin, grants
 			case err == nil:
 				released++
 				longest = max(longest, resp.FreeIn)
+				others = append(others, resp.AlsoRevoked...)
 			case !errors.Is(err, client.ErrStaleToken):
 				cancel(err) // the first error wins
 			case errors.Is(err, client.ErrOutcomeUnknown):
@@ -188,5 +212,5 @@ func (r *releaseCommand) releaseAll(ctx context.Context, cl *admin.Admin, grants
 		})
 	}
 	wg.Wait()
-	return released, longest, cmp.Or(context.Cause(ctx), unknown)
+	return released, longest, others, cmp.Or(context.Cause(ctx), unknown)
 }

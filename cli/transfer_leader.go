@@ -51,8 +51,9 @@ func (t *transferElectionLeaderCommand) Run(ctx context.Context, inv *invocation
 			replaceUnprintable(before.Leader.EndReason))
 	}
 	cancelHint := t.scheduleHint(inv, before.Leader.Owner)
-	leader, err := cl.TransferLeadership(ctx, t.Name, before.Leader.Token, t.To)
+	transfer, err := cl.TransferLeadership(ctx, t.Name, before.Leader.Token, t.To)
 	cancelHint()
+	printAlsoRevoked(inv, transfer.AlsoRevoked)
 	switch rejected, ok := errors.AsType[*client.Error](err); {
 	case errors.Is(err, client.ErrOutcomeUnknown):
 		return unknownOutcomeError("%s; `sidelock show %s` shows the current leader", inv.describeError(err),
@@ -66,7 +67,7 @@ func (t *transferElectionLeaderCommand) Run(ctx context.Context, inv *invocation
 		return err
 	}
 	inv.out.printLine("election %s: %s took over from %s",
-		formatName(t.Name), replaceUnprintable(leader.Owner), replaceUnprintable(before.Leader.Owner))
+		formatName(t.Name), replaceUnprintable(transfer.Owner), replaceUnprintable(before.Leader.Owner))
 	return nil
 }
 

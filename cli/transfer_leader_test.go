@@ -21,3 +21,18 @@ func TestTransferLeader_NotPossible_SaysThatNothingWasDone(t *testing.T) {
 	}
 	invokeOn(t, s, ExitUsage, "transfer-leader", "alone", "--to", "", "--data-dir", dir)
 }
+
+func TestRevocation_SharedLease_NamesItsOtherGrants(t *testing.T) {
+	const response = `{"also_revoked":[{"kind":"lock","name":"disk-b","token":49}]}`
+	const want = "also revoked lock disk-b (token 49)"
+	s, dir := newAdminSidecar(t)
+	s.on("DELETE /v1/locks/nightly/holders/42", 200, response)
+	out := invokeOn(t, s, ExitOK, "release", "--force", "nightly", "--token", "42", "--message", "stuck", "--data-dir", dir)
+	mustContain(t, out.stdout, want)
+
+	// The grant is gone even if the successor never takes over.
+	s.on("GET /v1/elections/boss", 200, `{"name":"boss","leader":null,"standbys":[],"index":6}`)
+	s.overrideFirst("GET /v1/elections/boss", 1, bossLed)
+	s.on("POST /v1/elections/boss/transfer", 202, response)
+	mustContain(t, invokeOn(t, s, ExitFailed, "transfer-leader", "boss", "--data-dir", dir).stdout, want)
+}

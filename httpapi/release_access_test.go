@@ -2,6 +2,7 @@ package httpapi_test
 
 import (
 	"context"
+	"io"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -62,7 +63,7 @@ func (f *sharedGrantFixture) apply(c lease.Command) lease.Result {
 func TestRelease_GrantSpansPrefixes_AuthorizesAndAuditsEveryLock(t *testing.T) {
 	const (
 		release  = "/v1/locks/web.shared?lease=" + clientLeaseID
-		forced   = `msg=force_released .*locks="\[pay.ledger web.shared\]"`
+		forced   = `msg=force_released .*lock=web.shared .*\n.*msg=force_released .*lock=pay.ledger `
 		released = `msg=released .*locks="\[pay.ledger web.shared\]"`
 	)
 	for name, c := range map[string]struct {
@@ -96,6 +97,36 @@ func TestRelease_GrantSpansPrefixes_AuthorizesAndAuditsEveryLock(t *testing.T) {
 			if want := `msg=rejected key=web .*\n.*` + c.record; !regexp.MustCompile(want).MatchString(f.audit.String()) {
 				t.Errorf("no records match %s in:\n%s", want, &f.audit)
 			}
+		})
+	}
+}
+
+func TestRevocation_ExplicitLease_AuthorizesAndNamesItsOtherGrants(t *testing.T) {
+	for method, target := range map[string]string{
+		"DELETE": "/v1/elections/web.boss/holders/1002?message=stuck",
+		"POST":   "/v1/elections/web.boss/transfer?token=1002",
+	} {
+		t.Run(method, func(t *testing.T) {
+			const id = "explicit-" + clientLeaseID
+			f := newSharedGrantFixture(t)
+			send := func(method, target, key string) *http.Response {
+				return doRequest(t, f.handler, withKey(formRequest(method, target, ""), key))
+			}
+			for _, path := range []string{"/v1/leases", "/v1/elections/web.boss", "/v1/locks/pay.run"} {
+				send("POST", path+"?lease="+id, bothAdminKey)
+			}
+			send("POST", "/v1/elections/web.boss", bothAdminKey)
+			wantRejection(t, send(method, target, webAdminKey), 403, "forbidden")
+
+			body, _ := io.ReadAll(send(method, target, bothAdminKey).Body)
+			if want := `"also_revoked":[{"kind":"lock","name":"pay.run","token":1003}]`; !strings.Contains(string(body), want) {
+				t.Errorf("%s is missing from %s", want, body)
+			}
+			want := `election=web.boss .*token=1002 .*\n.*msg=force_released .*lock=pay.run .*token=1003 `
+			if !regexp.MustCompile(want).MatchString(f.audit.String()) {
+				t.Errorf("no records match %s in:\n%s", want, &f.audit)
+			}
+			wantRejection(t, send("PUT", "/v1/leases/"+id, bothAdminKey), 410, "lease_ended")
 		})
 	}
 }

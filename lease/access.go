@@ -31,22 +31,32 @@ func keyCovers(prefixes []string, name string) bool {
 
 // multiLockClaims returns the claims that end together with cl, including cl itself, sorted by name. It returns nil
 // if cl is not part of a multi-lock request.
-func (s *stateReader) multiLockClaims(cl *claim) (list []Claim) {
+func (s *stateReader) multiLockClaims(cl *claim) []Claim {
 	if !cl.multiLock {
 		return nil
 	}
-	var siblings []claim
 	if cl.endReason == NotEnded {
-		siblings = s.siblingClaims(cl)
-	} else {
-		siblings = s.revokedSiblingClaims(cl)
+		return listClaims(s.siblingClaims(cl))
 	}
-	for _, sibling := range siblings {
+	return listClaims(s.revokedSiblingClaims(cl))
+}
+
+// claimsRevokedWith is like multiLockClaims for a revocation of cl, which also ends the other claims of an explicit lease.
+func (s *stateReader) claimsRevokedWith(cl *claim) []Claim {
+	r, _ := s.leases.Get(cl.lease)
+	if !r.explicit || r.id.isConsulSession() || r.claims.len() == 1 {
+		return s.multiLockClaims(cl)
+	}
+	return s.claimsOf(&r)
+}
+
+func listClaims(claims []claim) (list []Claim) {
+	for _, cl := range claims {
 		list = append(list, Claim{
-			Kind:  sibling.kind,
-			Name:  sibling.name,
-			State: sibling.state(),
-			Token: sibling.token,
+			Kind:  cl.kind,
+			Name:  cl.name,
+			State: cl.state(),
+			Token: cl.token,
 		})
 	}
 	return list

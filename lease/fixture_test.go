@@ -132,6 +132,9 @@ func snapshotBytes(t testing.TB, snap Snapshot) []byte {
 	return b.Bytes()
 }
 
+// consulSession is the short name of a lease that belongs to a Consul session.
+const consulSession = ConsulSessionIDPrefix + "s"
+
 // id makes a valid lease ID from a short name.
 func id(short string) ID { return ID(short + strings.Repeat("_", max(0, MinLeaseIDLen-len(short)))) }
 

@@ -299,7 +299,7 @@ var (
 	allNames = []resourceKey{{KindLock, "a"}, {KindLock, "b"}, {KindLock, "c"}, {KindElection, "a"}}
 	allNodes = []string{"n1", "n2", "n3"}
 	together = [][]string{{"a", "b"}, {"a", "c"}, {"b", "c"}, {"a", "b", "c"}}
-	allIDs   = []ID{id("s1"), id("s2"), id("i1"), id("i2"), id("i3"), id("i4"), id("i5"), id("sl_1")}
+	allIDs   = []ID{id("s1"), id(consulSession), id("i1"), id("i2"), id("i3"), id("i4"), id("i5"), id("sl_1")}
 	allOps   = []Op{OpAcquire, OpAcquire, OpAcquire, OpAcquire, OpAcquire, OpRelease, OpRelease, OpRelease, OpRenew,
 		OpEndWait, OpDisconnect, OpDisconnect, OpDetach, OpEndSilentHold, OpTransfer,
 		OpCreateLease, OpCreateLease, OpRenewLease, OpRevokeLease, OpForceRelease, OpForceRelease, OpKeepAlive, OpOpenSession, OpConfigure, OpStoreLockValue, OpStoreLockValue, OpForgetRounds, OpRestore}

@@ -48,11 +48,7 @@ func (m *refModel) transfer(c *Command, k resourceKey) Result {
 	}
 	choices[0].transfer = TransferPending
 	l := m.lease(leaders[0].lease)
-	if l.explicit {
-		m.vacate(leaders[0], ReasonTransferred, "", l.deadline)
-	} else {
-		m.endLease(l, ReasonTransferred, "")
-	}
+	m.revoke(l, leaders[0], ReasonTransferred, c.Message)
 	return Result{Token: c.Token, MaxTimeUntilFree: l.deadline.Sub(m.clock)}
 }
 

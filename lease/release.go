@@ -62,13 +62,16 @@ func (s *commandExecutor) releaseEarlierGrant(r *leaseRecord, cl *claim, c *Comm
 }
 
 // releaseAfterLeaseEnd handles a release for a lease that is no longer alive. If the lease still has a revoked claim on
-// the resource, the release frees that claim, even if the lease's tombstone has been evicted. If the lease ended
-// because it was released, the repeated release succeeds. Otherwise the release fails with the end reason in e.
+// the resource, the release frees that claim, even if the lease's tombstone has been evicted. If the lease or this
+// grant was already released, the repeated release succeeds. Otherwise the release fails with the end reason in e.
 //
 // A release with an exit code also frees a revoked claim, but it fails. The round was recorded as lost when the claim
 // was revoked, and success would tell the holder that its exit code has been recorded.
 func (s *commandExecutor) releaseAfterLeaseEnd(c *Command, e *leaseEndInfo) Result {
 	if revoked, found := s.findRevokedClaim(c); found {
+		if revoked.ofExplicitLease && c.Token == 0 {
+			return Result{Code: TokenRequired, InvalidParam: "token"}
+		}
 		released := s.multiLockClaims(&revoked)
 		if !c.mayRelease(released) {
 			return Result{Code: Forbidden}
@@ -77,7 +80,10 @@ func (s *commandExecutor) releaseAfterLeaseEnd(c *Command, e *leaseEndInfo) Resu
 			s.freeWithSiblings(&revoked)
 			return s.leaseEndedResult(e)
 		}
-		if e.reason != ReasonReleased { // make repeated releases succeed, whatever ended the lease
+		switch { // make repeated releases succeed, whatever ended the lease
+		case revoked.ofExplicitLease: // its other grants have not been released
+			s.addTombstone(s.tombstones.hashGrant(c.Lease, c.Name, c.Token), ReasonReleased, c.Token, revoked.apiKeyName)
+		case e.reason != ReasonReleased:
 			s.addTombstone(s.tombstones.hashLease(c.Lease), ReasonReleased, revoked.token, revoked.apiKeyName)
 		}
 		s.freeWithSiblings(&revoked)
@@ -92,6 +98,9 @@ func (s *commandExecutor) releaseAfterLeaseEnd(c *Command, e *leaseEndInfo) Resu
 	if e.reason == ReasonReleased {
 		return Result{Lease: c.Lease, Token: e.token, EndReason: ReasonReleased}
 	}
+	if c.Token != 0 && s.tombstones.contains(s.tombstones.hashGrant(c.Lease, c.Name, c.Token)) {
+		return Result{Lease: c.Lease, Token: c.Token, EndReason: ReasonReleased}
+	}
 	return s.leaseEndedResult(e)
 }
 
@@ -99,7 +108,8 @@ func (s *commandExecutor) releaseAfterLeaseEnd(c *Command, e *leaseEndInfo) Resu
 // command names a lease, the grant must belong to it. Only administrators may omit the lease.
 //
 // The former holder may still believe that it holds the resource. The resource therefore becomes free only when that
-// holder releases it or its old deadline passes, unless c.FreeImmediately is set.
+// holder releases it or its old deadline passes, unless c.FreeImmediately is set. That option applies only to the named
+// resource, and not to the others of the lease.
 func (s *commandExecutor) forceRelease(c *Command) Result {
 	cl := s.holderByToken(resourceKey{c.Kind, c.Name}, c.Token)
 	if cl.id == 0 || c.Lease != "" && c.Lease != cl.lease {
@@ -108,7 +118,7 @@ func (s *commandExecutor) forceRelease(c *Command) Result {
 	if c.IfIndex != nil && *c.IfIndex != s.LastChangeIndex(c.Kind, c.Name) {
 		return Result{Code: VersionMismatch, InvalidParam: "index"}
 	}
-	released := s.multiLockClaims(&cl)
+	released := s.claimsRevokedWith(&cl)
 	if !c.mayRelease(released) {
 		return Result{Code: Forbidden}
 	}
@@ -117,14 +127,14 @@ func (s *commandExecutor) forceRelease(c *Command) Result {
 	if cl.endReason == NotEnded {
 		r, _ := s.leases.Get(cl.lease)
 		until = cl.effectiveDeadline(&r)
-		s.endClaimOrLease(r, cl, ReasonForceReleased, c.Message)
+		s.revokeGrant(r, cl, ReasonForceReleased, c.Message)
 	}
 	if _, found := s.lockValues.rows.Get(c.Name); found && c.DeleteLockValue {
 		s.deleteLockValue(&claim{name: c.Name, viaNode: s.nodeOfSession(c.Session)})
 	}
 	if c.FreeImmediately {
 		until = 0
-		s.freeWithSiblings(&cl)
+		s.freeRevokedClaim(cl.id)
 	}
 	return Result{
 		Owner:            cl.owner,

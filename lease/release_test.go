@@ -120,8 +120,8 @@ func TestRelease_ManyLocksRetried_IsIdempotent(t *testing.T) {
 			r.want(r.do(release(fmt.Sprint("disk-", i+1), "s", token(g.Token))), OK)
 		}
 	}
-	r.want(r.do(release("disk-0", "s", token(lost.Token))), NotHolder)
-	r.want(r.do(release("disk-2", "s", token(grants[1].Token))), NotHolder)
+	r.want(r.do(release("disk-0", "s", token(lost.Token))), LeaseEnded)
+	r.want(r.do(release("disk-2", "s", token(grants[1].Token))), LeaseEnded)
 	r.wantHolders("disk-1", "next")
 }
 
@@ -259,28 +259,28 @@ func TestForceRelease_HolderReleases_FreesLock(t *testing.T) {
 		r.want(r.do(release("db", "a")), OK)
 		r.wantHolders("db", "b")
 	})
-	t.Run("explicit", func(t *testing.T) {
+	t.Run("Consul session", func(t *testing.T) {
 		r := newFixture(t)
-		r.do(create("s"))
-		grant := r.wantHeld(r.do(acquire("db", "s")))
+		r.do(create(consulSession))
+		grant := r.wantHeld(r.do(acquire("db", consulSession)))
 		r.do(forceRelease("db", grant.Token, withMessage("stuck")))
-		if got := r.want(r.do(renew("db", "s")), NotHolder); got.EndReason != ReasonForceReleased || got.Message != "stuck" {
+		if got := r.want(r.do(renew("db", consulSession)), NotHolder); got.EndReason != ReasonForceReleased || got.Message != "stuck" {
 			t.Fatalf("%+v", got)
 		}
-		r.wantQueued(r.do(acquire("db", "s", wait)), 1)
-		r.want(r.do(release("db", "s", token(grant.Token))), OK) // frees the revoked claim, and the queue advances
-		r.wantHolders("db", "s")
-		r.want(r.do(release("db", "s", token(grant.Token))), OK) // retry
-		r.wantHolders("db", "s")
+		r.wantQueued(r.do(acquire("db", consulSession, wait)), 1)
+		r.want(r.do(release("db", consulSession, token(grant.Token))), OK) // frees the revoked claim, and the queue advances
+		r.wantHolders("db", consulSession)
+		r.want(r.do(release("db", consulSession, token(grant.Token))), OK) // retry
+		r.wantHolders("db", consulSession)
 	})
-	t.Run("explicit, with its own newer grant", func(t *testing.T) {
+	t.Run("Consul session, with its own newer grant", func(t *testing.T) {
 		r := newFixture(t)
-		r.do(create("s"))
-		old := r.wantHeld(r.do(acquire("db", "s", limit(2))))
+		r.do(create(consulSession))
+		old := r.wantHeld(r.do(acquire("db", consulSession, limit(2))))
 		r.do(forceRelease("db", old.Token))
-		r.wantHeld(r.do(acquire("db", "s", limit(2))))
-		r.want(r.do(release("db", "s", token(old.Token))), OK)
-		r.wantHolders("db", "s")
+		r.wantHeld(r.do(acquire("db", consulSession, limit(2))))
+		r.want(r.do(release("db", consulSession, token(old.Token))), OK)
+		r.wantHolders("db", consulSession)
 		if h := r.s.Query(Query{Type: QueryResource, Kind: KindLock, Name: "db"}).Resource.Holders; len(h) != 1 ||
 			h[0].EndReason != NotEnded {
 			t.Fatalf("%+v", h)
@@ -361,26 +361,26 @@ func TestAcquire_Reclaim_FreesOnlyOwnRevokedClaim(t *testing.T) {
 	reclaim := func(c *Command) { c.ReclaimRevoked = true }
 	closed := func(t *testing.T) *fixture {
 		r := newFixture(t)
-		r.doBatch(create("s"), create("other"))
-		r.do(forceRelease("db", r.wantHeld(r.do(acquire("db", "s"))).Token))
+		r.doBatch(create(consulSession), create("other"))
+		r.do(forceRelease("db", r.wantHeld(r.do(acquire("db", consulSession))).Token))
 		return r
 	}
 	t.Run("own lease", func(t *testing.T) {
 		r := closed(t)
-		r.want(r.do(acquire("db", "s")), LockHeld)
+		r.want(r.do(acquire("db", consulSession)), LockHeld)
 		r.want(r.do(acquire("db", "other", reclaim)), LockHeld)
-		r.wantHeld(r.do(acquire("db", "s", reclaim)))
+		r.wantHeld(r.do(acquire("db", consulSession, reclaim)))
 	})
 	t.Run("a waiter came first", func(t *testing.T) {
 		r := closed(t)
 		r.wantQueued(r.do(acquire("db", "w", wait)), 1)
-		r.want(r.do(acquire("db", "s", reclaim)), LockHeld)
+		r.want(r.do(acquire("db", consulSession, reclaim)), LockHeld)
 		r.wantQueue("db", "w")
 	})
 	t.Run("the cluster is full", func(t *testing.T) {
 		r := closed(t)
 		r.do(configure(Settings{MaxTombstones: 1}))
-		r.want(r.do(acquire("db", "s", reclaim)), TooManyLeases)
-		r.wantHolders("db", "s")
+		r.want(r.do(acquire("db", consulSession, reclaim)), TooManyLeases)
+		r.wantHolders("db", consulSession)
 	})
 }

@@ -139,17 +139,16 @@ func TestRounds_KeyWithQuota_CannotExhaustTable(t *testing.T) {
 // A forced release records the round as lost. A holder that reports its exit code afterward must not be told that the
 // code was recorded.
 func TestRound_ExitCodeAfterForcedRelease_IsRejectedButFreesLock(t *testing.T) {
-	for _, explicit := range []bool{false, true} {
-		r, want := newFixture(t), LeaseEnded
-		if explicit {
-			r.want(r.do(create("a")), OK)
-			want = NotHolder
+	for holder, want := range map[string]Code{"implicit": LeaseEnded, "explicit": LeaseEnded, consulSession: NotHolder} {
+		r := newFixture(t)
+		if holder != "implicit" {
+			r.want(r.do(create(holder)), OK)
 		}
-		token := r.wantHeld(r.do(acquire("job", "a", round("mon")))).Token
+		token := r.wantHeld(r.do(acquire("job", holder, round("mon")))).Token
 		r.want(r.do(forceRelease("job", token)), OK)
-		done := release("job", "a", exit(0), func(c *Command) { c.Token = token })
+		done := release("job", holder, exit(0), func(c *Command) { c.Token = token })
 		if got := r.want(r.do(done), want); got.EndReason != ReasonForceReleased {
-			t.Errorf("explicit %v: reason = %v, want %v", explicit, got.EndReason, ReasonForceReleased)
+			t.Errorf("%s: reason = %v, want %v", holder, got.EndReason, ReasonForceReleased)
 		}
 		r.want(r.do(done), want) // a retry must not succeed either
 		r.want(r.do(acquire("job", "b", round("mon"))), RoundFailed)

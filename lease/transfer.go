@@ -35,6 +35,10 @@ func (s *commandExecutor) transferLeadership(c *Command) Result {
 	if leader.id == 0 || leader.endReason != NotEnded {
 		return Result{Code: StaleToken, InvalidParam: "token"}
 	}
+	released := s.claimsRevokedWith(&leader)
+	if !c.mayRelease(released) {
+		return Result{Code: Forbidden}
+	}
 	isReachable := func(node string) bool {
 		_, found := slices.BinarySearch(c.ReachableNodes, node)
 		return found
@@ -49,12 +53,13 @@ func (s *commandExecutor) transferLeadership(c *Command) Result {
 	s.setQueuedTransferState(&successor, TransferPending)
 	r, _ := s.leases.Get(leader.lease)
 	freeIn := leader.effectiveDeadline(&r).Sub(s.clock)
-	s.endClaimOrLease(r, leader, ReasonTransferred, "")
+	s.revokeGrant(r, leader, ReasonTransferred, c.Message)
 	return Result{
 		Owner:            leader.owner,
 		Token:            leader.token,
 		MaxTimeUntilFree: freeIn,
 		Successor:        successor.owner,
+		ReleasedClaims:   released,
 	}
 }
 
@@ -136,5 +141,6 @@ func (c *Command) validateTransfer() *ValidationError {
 	if c.Kind != KindElection {
 		return &ValidationError{Code: InvalidRequest, Param: "kind"}
 	}
-	return cmp.Or(ValidateName(c.Name), successorRule.validate(c.Successor, isControlFreeUTF8))
+	return cmp.Or(ValidateName(c.Name), successorRule.validate(c.Successor, isControlFreeUTF8),
+		messageRule.validate(c.Message, isControlFreeUTF8))
 }

@@ -23,6 +23,14 @@ const (
 // that it leads. The error's message describes the state of the election.
 var ErrTransferIncomplete = errors.New("the transfer did not complete")
 
+// Transfer is the result of [Admin.TransferLeadership].
+type Transfer struct {
+	api.Leader // the new leader; zero after an error
+	// AlsoRevoked lists the other grants of the former leader's lease, which have ended with it. It is set even if the
+	// transfer did not complete, but not if the response that started the transfer was lost.
+	AlsoRevoked []api.RevokedGrant
+}
+
 // TransferLeadership passes the leadership that has the given fencing token to a standby, and returns the new leader
 // once its client has confirmed that it leads. If to is not empty, it is the owner of the standby that must take over.
 // Like [Admin.ForceRelease], it requires administrator access.
@@ -33,19 +41,27 @@ var ErrTransferIncomplete = errors.New("the transfer did not complete")
 // If the error matches [ErrTransferIncomplete], the leader was deposed. If it matches [client.ErrOutcomeUnknown], the
 // transfer may have started or even completed. After any other error nothing has changed: [client.ErrStaleToken] means
 // that the token is not the leader's, and a [client.Error] with the code no_successor that no standby is suitable.
-func (a *Admin) TransferLeadership(ctx context.Context, election string, token uint64, to string) (*api.Leader, error) {
+func (a *Admin) TransferLeadership(ctx context.Context, election string, token uint64, to string) (Transfer, error) {
+	var result Transfer
 	path := resourcePath(client.KindElection, election, "/transfer")
 	started, err := doRequest[api.TransferResponse](ctx, a, http.MethodPost, path,
 		buildParams("token", strconv.FormatUint(token, 10), "to", to))
 	// If a retry finds the token stale, an attempt whose response was lost has probably started the transfer.
 	if err != nil && (!errors.Is(err, client.ErrStaleToken) || !errors.Is(err, client.ErrOutcomeUnknown)) {
-		return nil, err
+		return result, err
+	}
+	if started != nil {
+		result.AlsoRevoked = started.AlsoRevoked
 	}
 	leader, err := New(a.client).awaitSuccessor(ctx, election, token, to) // a local read could predate the transfer
-	if err == nil && started != nil && leader.Owner == started.Owner && leader.Owner != started.Successor {
-		return nil, incompleteTransferError(election, "the successor did not take over, and %s leads again", leader.Owner)
+	if err != nil {
+		return result, err
 	}
-	return leader, err
+	if started != nil && leader.Owner == started.Owner && leader.Owner != started.Successor {
+		return result, incompleteTransferError(election, "the successor did not take over, and %s leads again", leader.Owner)
+	}
+	result.Leader = *leader
+	return result, nil
 }
 
 func incompleteTransferError(election, format string, args ...any) error {

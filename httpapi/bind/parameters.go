@@ -162,7 +162,7 @@ func validateAndSortNames(names []string) (msg string) {
 // belong to Consul sessions. Those IDs are derived from session IDs, which are not secret, so anyone with read access
 // could otherwise release a session's locks.
 func validateLeaseID(id lease.ID) *lease.ValidationError {
-	if strings.HasPrefix(string(id), consul.SessionLeasePrefix) {
+	if strings.HasPrefix(string(id), lease.ConsulSessionIDPrefix) {
 		return &lease.ValidationError{
 			Code:   lease.InvalidLease,
 			Param:  "lease",

@@ -168,7 +168,7 @@ func TestDeleteKey_WithoutAdmin_NamesUsableSession(t *testing.T) {
 	for _, c := range []struct {
 		caller *keys.Key
 		want   []lease.ID // leases of the submitted commands
-	}{{creator, []lease.ID{SessionLeasePrefix + sessionID1}}, {other, nil}, {admin, []lease.ID{""}}} {
+	}{{creator, []lease.ID{lease.ConsulSessionIDPrefix + sessionID1}}, {other, nil}, {admin, []lease.ID{""}}} {
 		s := withSessionOf(creator, "app/lock")
 		session, grant := s.query, HolderInfo{Session: sessionID1, LockDelay: MinLockDelay}
 		s.query = func(ctx context.Context) (lease.QueryResult, error) {

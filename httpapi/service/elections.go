@@ -127,6 +127,7 @@ func (s *Service) TransferLeadership(ctx context.Context, call *Call, in *Transf
 		Name:           in.Name,
 		Token:          in.Token,
 		Successor:      in.Successor,
+		Message:        "a leadership of the same lease was transferred",
 		ReachableNodes: reachableNodes(s.Node.Status().Members),
 	}, 0)
 	if p != nil {
@@ -135,12 +136,13 @@ func (s *Service) TransferLeadership(ctx context.Context, call *Call, in *Transf
 	s.Log.Info("leadership transfer started", "election", in.Name, "owner", out.Owner,
 		"fencing_token", uint64(out.Token), "successor", out.Successor, "key", call.Key.Name)
 	return &api.TransferResponse{
-		Name:      in.Name,
-		State:     "transferring",
-		Owner:     out.Owner,
-		Token:     uint64(out.Token),
-		Successor: out.Successor,
-		FreeIn:    api.MillisecondsOf(out.MaxTimeUntilFree),
+		Name:        in.Name,
+		State:       "transferring",
+		Owner:       out.Owner,
+		Token:       uint64(out.Token),
+		Successor:   out.Successor,
+		FreeIn:      api.MillisecondsOf(out.MaxTimeUntilFree),
+		AlsoRevoked: convert.AlsoRevoked(lease.KindElection, in.Name, &out.Result),
 	}, nil
 }
 

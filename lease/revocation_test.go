@@ -1,0 +1,95 @@
+package lease
+
+import (
+	"testing"
+	"time"
+)
+
+// The tokens of the grants in newSharedLeaseFixture.
+const (
+	tokenOfA = firstToken + 1 + iota
+	tokenOfB
+	tokenOfE
+)
+
+// newSharedLeaseFixture returns a state in which the explicit lease s holds the locks a and b, leads the election e, and
+// waits for the lock c. Others wait for b and e.
+func newSharedLeaseFixture(t *testing.T) *fixture {
+	r := newFixture(t)
+	for _, c := range []Command{
+		create("s", ttl(5*time.Second)), acquire("a", "s"), acquire("b", "s"), campaign("e", "s"),
+		acquire("c", "other"), acquire("c", "s", wait), acquire("b", "waiter", wait), campaign("e", "standby"),
+	} {
+		r.want(r.do(c), OK)
+	}
+	return r
+}
+
+func TestRevocation_ExplicitLease_EndsLeaseAndBlocksItsOtherLocks(t *testing.T) {
+	for name, revocation := range map[string]Command{
+		"force release": forceRelease("a", tokenOfA),
+		"immediate":     forceRelease("a", tokenOfA, immediate),
+		"transfer":      {Op: OpTransfer, Kind: KindElection, Name: "e", Token: tokenOfE},
+	} {
+		for how, free := range map[string]func(*fixture){
+			"deadline": func(r *fixture) { r.tick(time.Second) },
+			"release": func(r *fixture) {
+				r.want(r.do(release("b", "s")), TokenRequired)
+				r.want(r.do(release("b", "s", token(tokenOfB))), OK)
+				r.want(r.do(release("b", "s", token(tokenOfB))), OK)
+				r.want(r.do(release("c", "s")), LeaseEnded)
+				r.wantQueued(r.do(campaign("e", "standby")), 1)
+			},
+			"release of the lease": func(r *fixture) {
+				r.want(r.do(Command{Op: OpRevokeLease, Lease: id("s"), APIKeyPrefixes: []string{"a", "b"}}), Forbidden)
+				r.want(r.do(onLease(OpRevokeLease, "s")), OK)
+				r.want(r.do(onLease(OpRevokeLease, "s")), OK)
+				r.wantHeld(r.do(campaign("e", "standby")))
+			},
+		} {
+			t.Run(name+"/"+how, func(t *testing.T) {
+				r := newSharedLeaseFixture(t)
+				limited := revocation
+				limited.APIKeyPrefixes = []string{"a", "b", "e"}
+				r.want(r.do(limited), Forbidden)
+				r.want(r.do(onLease(OpRenewLease, "s")), OK)
+
+				if got := r.want(r.do(revocation), OK).ReleasedClaims; len(got) != 4 {
+					t.Errorf("the result lists %+v, want all four claims", got)
+				}
+				r.restore()
+				for _, c := range []Command{onLease(OpRenewLease, "s"), renew("b", "s"), acquire("d", "s"), create("s")} {
+					r.want(r.do(c), LeaseEnded)
+				}
+				r.wantQueue("c")
+				r.tick(4 * time.Second)
+				r.wantHolders("b", "s")
+				free(r)
+				r.wantHolders("b", "waiter")
+			})
+		}
+	}
+}
+
+func TestForceRelease_ImmediateOnMultiLock_FreesOnlyNamedLock(t *testing.T) {
+	r := newFixture(t)
+	both := acquire("a", "s")
+	both.ExtraNames = []string{"b"}
+	grant := r.wantHeld(r.do(both))
+	r.want(r.do(forceRelease("a", grant.Token, immediate)), OK)
+	r.wantHolders("a")
+	r.wantHolders("b", "s")
+	r.want(r.do(forceRelease("b", grant.Token, immediate)), OK)
+	r.wantHolders("b")
+}
+
+func TestForceRelease_ConsulSession_KeepsItsOtherLocks(t *testing.T) {
+	r := newFixture(t)
+	r.doBatch(create(consulSession), acquire("a", consulSession), acquire("b", consulSession))
+	r.want(r.do(forceRelease("a", tokenOfA)), OK)
+	r.wantHeld(r.do(renew("b", consulSession)))
+	for range 2 { // destroying the session does not show that its client has stopped
+		r.want(r.do(onLease(OpRevokeLease, consulSession)), OK)
+		r.wantHolders("a", consulSession)
+	}
+}
