@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-var largeBounds = flag.Bool("large-bounds", false, "check the hold protocol within the large bounds")
+var largeBounds = flag.Bool("large-bounds", false, "run the model checkers within the large bounds")
 
 // searchBounds limits a search. Time and the number of renewals are never limited.
 type searchBounds struct {

@@ -550,15 +550,16 @@ func (hc *historyChecker) checkFailedOpsHadNoEffect() {
 // checkTokensIncrease checks that fencing tokens increase both in log order and in the order that clients observed
 // (P2).
 func (hc *historyChecker) checkTokensIncrease() {
-	var last lease.Token
+	var last replayedEvent
 	for _, e := range hc.replay.events {
 		if e.Type != lease.EventGranted {
 			continue
 		}
-		if e.Token <= last {
-			hc.t.Errorf("index %d: token %d after %d", e.index, e.Token, last)
+		sameGrant := e.Token == last.Token && e.index == last.index && e.Lease == last.Lease && e.Name > last.Name
+		if e.Token <= last.Token && !sameGrant { // the locks of a multi-lock grant share their token
+			hc.t.Errorf("index %d: token %d after %d", e.index, e.Token, last.Token)
 		}
-		last = e.Token
+		last = e
 	}
 	var grants []history.Interval
 	for _, c := range hc.history.calls {
@@ -712,7 +713,7 @@ func (hc *historyChecker) checkIdempotentAcquire() {
 	for _, e := range hc.replay.events {
 		switch e.Type {
 		case lease.EventGranted:
-			if before, ok := granted[e.Lease]; ok && !undone[e.Lease] && !forMany[e.Lease] {
+			if before, ok := granted[e.Lease]; ok && before != e.Token && !undone[e.Lease] && !forMany[e.Lease] {
 				hc.t.Errorf("%s was granted twice: tokens %d and %d\n%s", e.Lease, before, e.Token, hc.replay.describeLease(e.Lease))
 			}
 			granted[e.Lease], undone[e.Lease] = e.Token, false
@@ -746,7 +747,8 @@ func (hc *historyChecker) checkReleaseIsFinal() {
 			continue
 		}
 		own := slices.ContainsFunc(hc.replay.entries[e.index].Commands, func(c lease.Command) bool {
-			return c.Lease == e.Lease && (c.Op == lease.OpRelease || c.Op == lease.OpDisconnect || c.Op == lease.OpEndSilentHold)
+			return c.Lease == e.Lease && (c.Op == lease.OpRelease || c.Op == lease.OpRevokeLease ||
+				c.Op == lease.OpDisconnect || c.Op == lease.OpEndSilentHold)
 		})
 		if !own {
 			hc.t.Errorf("index %d: %s lost %s by a command of another", e.index, e.Lease, e.Name)

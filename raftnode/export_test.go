@@ -38,7 +38,12 @@ const (
 	StatHolderClosed = "holders' connections closed by a proxy"
 	StatHolderReset  = "holders' connections reset"
 	StatProvenDirect = "provably direct pipelines"
+
+	StatPlainForceReleased = "plain clients force-released"
 )
+
+// StatPlainTransferred is too rare to be required of a short run.
+const StatPlainTransferred = "plain leaders transferred"
 
 // SimSidecar is a sidecar that takes part in a NemesisRun.
 type SimSidecar struct {

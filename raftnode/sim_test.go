@@ -28,8 +28,8 @@ var defaultSimSeeds = testenv.NumCases(1, 3)
 // simulation are random, and about a third of all simulations have no clients.
 const maxExtraSimSeeds = 30
 
-// minIntermediaryEvents is how often intermediaries must close the connections of holders in each way.
-const minIntermediaryEvents = 5
+// minRequiredEvents is how often each kind of fault must have struck a holder.
+const minRequiredEvents = 5
 
 // TestSimulation runs randomized simulations of a cluster, one per seed. Each has clients, faults that are injected at
 // the moment of an event, and heal phases in which the cluster must serve again.
@@ -120,12 +120,12 @@ func (s *simStats) missingCoverage() (missing []string) {
 	if calls, snapshots := s.counts["calls"], s.counts["snapshots loaded"]; n == 0 || calls < 20*n || snapshots < n {
 		missing = append(missing, fmt.Sprintf("only %d calls and %d snapshots in %d histories", calls, snapshots, n))
 	}
-	required := []string{StatHolderClosed, StatHolderReset}
+	required := []string{StatHolderClosed, StatHolderReset, StatPlainForceReleased}
 	if runtime.GOOS == "linux" { // the proof needs /proc
 		required = append(required, StatProvenDirect)
 	}
 	for _, what := range required {
-		if s.counts[what] < minIntermediaryEvents {
+		if s.counts[what] < minRequiredEvents {
 			missing = append(missing, fmt.Sprintf("only %d %s in %d histories", s.counts[what], what, n))
 		}
 	}
@@ -134,6 +134,9 @@ func (s *simStats) missingCoverage() (missing []string) {
 	}
 	if s.counts["silent holders replaced"] == 0 {
 		missing = append(missing, fmt.Sprintf("no silent holder was replaced in %d histories", n))
+	}
+	if s.counts[StatPlainTransferred] == 0 {
+		missing = append(missing, fmt.Sprintf("no %s in %d histories", StatPlainTransferred, n))
 	}
 	for _, fault := range simFaults {
 		if s.counts["fault: "+fault.name] == 0 {

@@ -40,6 +40,15 @@ func runPrograms(s *raftnode.NemesisRun) (finish func()) {
 			}
 		})
 	}
+	for i := range 3 { // these compete with plain requests
+		p := newSimProgram(s, recorder, len(programs), programConfig{colocated: i > 0})
+		programs = append(programs, p)
+		all.Go(func() {
+			for time.Now().Before(s.Until) {
+				p.plainWorkload(names + "-plain")
+			}
+		})
+	}
 	return func() {
 		all.Wait()
 		for _, p := range programs {

@@ -1,0 +1,363 @@
+package lease
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// TestPlainClient_EveryOrder_KeepsVouchedGrants is a bounded model checker for a client that sends plain requests, and
+// follows "Rules for every client" in docs/guides/http-api.md. Client A uses one lease for up to two resources. Client B
+// competes for the last of them, and an administrator revokes A's grants. The cluster is the real State.
+//
+// A takes every successful response as a new deadline for all grants that it has received and not released. The invariant
+// is that each of these grants blocks its resource until that deadline, unless it was itself freed with immediate.
+//
+// The model makes these assumptions:
+//
+//   - A waits for one request at a time. It may give up on the request before or after that is applied. One abandoned
+//     request may be applied at any later time, and so may the sidecar's withdrawal of an abandoned acquire.
+//   - A does not watch its locks, and does not notice if a name is missing from a response.
+//   - The requests of B and of the administrator take effect immediately.
+//   - The clock advances in steps of WaiterTTL. Tombstones do not expire.
+func TestPlainClient_EveryOrder_KeepsVouchedGrants(t *testing.T) {
+	a, b, e := resourceKey{KindLock, "a"}, resourceKey{KindLock, "b"}, resourceKey{KindElection, "e"}
+	searches := map[string]*plainSearch{
+		"explicit lease, two locks":         {explicit: true, resources: []resourceKey{a, b}},
+		"explicit lease, lock and election": {explicit: true, resources: []resourceKey{a, e}},
+		"implicit lease, two locks":         {resources: []resourceKey{a, b}},
+		"implicit lease, election":          {resources: []resourceKey{e}},
+	}
+	maxSteps := 6
+	if *largeBounds {
+		maxSteps = 10
+	}
+	for _, name := range slices.Sorted(maps.Keys(searches)) {
+		t.Run(name, func(t *testing.T) { searches[name].run(t, maxSteps) })
+	}
+}
+
+// maxPlainAcquires limits the acquires of client A, each of which has its own attempt ID.
+const maxPlainAcquires = 3
+
+// plainRequest is a Command in a form that is small and comparable. Applying the zero value lets one tick pass.
+type plainRequest struct {
+	op        Op
+	client    uint8 // index in clientNames
+	resource  uint8 // index in plainSearch.resources
+	attempt   uint8
+	immediate bool
+	token     Token
+}
+
+var plainOpNames = map[Op]string{OpAcquire: "acquire", OpRenew: "renewal", OpRelease: "release",
+	OpRenewLease: "lease renewal", OpRevokeLease: "lease release", OpDisconnect: "withdrawal",
+	OpForceRelease: "force release", OpTransfer: "transfer"}
+
+// plainResponse is the part of a Result that A acts on.
+type plainResponse struct {
+	code     Code
+	validFor ticks
+	tokens   [2]Token // the grants that it reports, by resource
+}
+
+// plainWorld is one state of the search.
+type plainWorld struct {
+	cluster clusterID
+
+	grants    [2]Token // received and not released
+	validFor  ticks
+	releasing plainRequest // a release that A repeats until it has a response
+	acquires  uint8
+
+	awaited   plainRequest // applied, but its response has not arrived
+	response  plainResponse
+	abandoned plainRequest // not applied yet
+
+	freedImmediately [2]Token
+}
+
+type plainNode struct {
+	world   plainWorld
+	parent  int
+	step    string
+	request plainRequest
+}
+
+type plainTransition struct {
+	from    clusterID
+	request plainRequest
+}
+
+type plainOutcome struct {
+	to       clusterID
+	response plainResponse
+}
+
+// plainHolder is the claim that blocks a resource, or the zero value.
+type plainHolder struct {
+	owner     string
+	token     Token
+	expiresIn ticks
+}
+
+type plainSearch struct {
+	explicit  bool
+	resources []resourceKey
+
+	graph       *clusterGraph    // stores the snapshots
+	holders     [][2]plainHolder // by clusterID and resource
+	transitions map[plainTransition]plainOutcome
+}
+
+func (s *plainSearch) run(t *testing.T, maxSteps int) {
+	s.graph = newEmptyClusterGraph(t)
+	s.transitions = map[plainTransition]plainOutcome{}
+	f := newFixture(t)
+	if s.explicit {
+		f.want(f.do(create("A", ttl(ttlTicks.duration()))), OK)
+	}
+	nodes := []plainNode{{world: plainWorld{cluster: s.intern(f.s)}}}
+	seen := map[plainWorld]bool{nodes[0].world: true}
+	next := 0
+	for range maxSteps {
+		for end := len(nodes); next < end; next++ {
+			visit := func(step string, r plainRequest, w plainWorld) {
+				if seen[w] {
+					return
+				}
+				seen[w] = true
+				nodes = append(nodes, plainNode{w, next, step, r})
+				if violation := s.findViolation(&w); violation != "" {
+					t.Fatalf("%s:\n%s", violation, s.formatTrace(nodes))
+				}
+			}
+			s.clientSteps(nodes[next].world, visit)
+			s.otherSteps(nodes[next].world, visit)
+		}
+	}
+	t.Logf("%d states after %d steps; %d states of the state machine", len(nodes), maxSteps, len(s.holders))
+	events := []EventType{EventQueued, EventReleased, EventExpired, EventDisconnected, EventForceReleased, EventAvailable}
+	if s.resources[len(s.resources)-1].kind == KindElection {
+		events = append(events, EventTransferred)
+	}
+	for _, e := range events {
+		if !s.graph.reached[eventOutcome(e)] {
+			t.Errorf("this never happened: %s", eventOutcome(e))
+		}
+	}
+}
+
+func (s *plainSearch) findViolation(w *plainWorld) string {
+	for i, token := range w.grants {
+		reliesOnIt := token != 0 && w.validFor > 0 && token != w.freedImmediately[i]
+		if h := s.holders[w.cluster][i]; reliesOnIt && (h.token != token || h.expiresIn < w.validFor) {
+			return fmt.Sprintf("A relies on token %d of %s for %v, but token %d blocks it for %v",
+				token, s.resources[i].name, w.validFor.duration(), h.token, h.expiresIn.duration())
+		}
+	}
+	return ""
+}
+
+// clientSteps visits the states that follow from a step of A. A request that is delayed on its way to the log would only
+// give A an earlier deadline, so it is either applied right away or abandoned.
+func (s *plainSearch) clientSteps(w plainWorld, visit func(string, plainRequest, plainWorld)) {
+	if r := w.awaited; r.op != 0 {
+		visit("A receives the response to its", r, w.receive())
+		w.awaited, w.response = plainRequest{}, plainResponse{}
+		visit("A never gets the response to its", r, w)
+		if r.op == OpAcquire {
+			w.abandoned = plainRequest{op: OpDisconnect, resource: r.resource, attempt: r.attempt}
+			visit("the sidecar sees A disconnect from its", r, w)
+		}
+		return
+	}
+	for _, r := range s.allowedRequests(&w) {
+		sent := w
+		switch {
+		case r.op == OpAcquire:
+			sent.acquires++
+		case r.op == OpRelease && s.explicit: // A stops its work first
+			sent.releasing, sent.grants[r.resource] = r, 0
+		case r.op == OpRelease, r.op == OpRevokeLease:
+			sent.releasing, sent.grants = r, [2]Token{}
+		}
+		delayed := sent
+		delayed.abandoned = r
+		visit("A gives up on a delayed", r, delayed)
+
+		outcome := s.apply(w.cluster, r)
+		sent.cluster, sent.awaited, sent.response = outcome.to, r, outcome.response
+		visit("A completes its", r, sent.receive())
+		visit("the cluster applies A's", r, sent)
+	}
+}
+
+func (s *plainSearch) allowedRequests(w *plainWorld) []plainRequest {
+	if w.releasing.op != 0 {
+		return []plainRequest{w.releasing}
+	}
+	requests := []plainRequest{{op: OpRenewLease}}
+	if s.explicit || w.grants[0] != 0 {
+		requests = append(requests, plainRequest{op: OpRevokeLease})
+	}
+	for i := range uint8(len(s.resources)) {
+		requests = append(requests, plainRequest{op: OpRenew, resource: i})
+		if w.acquires < maxPlainAcquires && (s.explicit || i == 0) {
+			requests = append(requests, plainRequest{op: OpAcquire, resource: i, attempt: w.acquires + 1})
+		}
+		if w.grants[i] != 0 {
+			requests = append(requests, plainRequest{op: OpRelease, resource: i, token: w.grants[i]})
+		}
+	}
+	return requests
+}
+
+// receive returns the state after A has acted on the awaited response.
+func (w plainWorld) receive() plainWorld {
+	switch w.response.code {
+	case OK:
+		w.validFor = max(w.validFor, w.response.validFor)
+		for i, token := range w.response.tokens {
+			if token != 0 {
+				w.grants[i] = token
+			}
+		}
+	case NotHolder, StaleToken:
+		w.grants[w.awaited.resource] = 0
+	case LeaseEnded:
+		w.grants = [2]Token{}
+	}
+	w.releasing, w.awaited, w.response = plainRequest{}, plainRequest{}, plainResponse{}
+	return w
+}
+
+// otherSteps visits the states that follow from a step of the clock, the network, B or the administrator.
+func (s *plainSearch) otherSteps(w plainWorld, visit func(string, plainRequest, plainWorld)) {
+	apply := func(step string, r plainRequest, w plainWorld) {
+		w.cluster = s.apply(w.cluster, r).to
+		visit(step, r, w)
+	}
+	later := w
+	later.validFor = max(w.validFor, 1) - 1
+	later.response.validFor = max(w.response.validFor, 1) - 1 // A counts from when it sent the request
+	apply("time passes", plainRequest{}, later)
+	if w.abandoned.op != 0 {
+		arrived := w
+		arrived.abandoned = plainRequest{}
+		apply("the cluster applies the delayed", w.abandoned, arrived)
+	}
+	last := uint8(len(s.resources) - 1)
+	apply("B completes its", plainRequest{op: OpAcquire, client: 1, resource: last}, w)
+	apply("B completes its", plainRequest{op: OpRelease, client: 1, resource: last}, w)
+	for i, h := range s.holders[w.cluster] {
+		if h.owner != "A" {
+			continue
+		}
+		if s.resources[i].kind == KindElection {
+			apply("the administrator completes a", plainRequest{op: OpTransfer, resource: uint8(i), token: h.token}, w)
+		}
+		force := plainRequest{op: OpForceRelease, resource: uint8(i), token: h.token}
+		apply("the administrator completes a", force, w)
+		freed := w
+		force.immediate, freed.freedImmediately[i] = true, h.token
+		apply("the administrator completes an immediate", force, freed)
+	}
+}
+
+func (s *plainSearch) apply(from clusterID, r plainRequest) plainOutcome {
+	outcome, known := s.transitions[plainTransition{from, r}]
+	if known {
+		return outcome
+	}
+	state := s.graph.restore(from)
+	entry := Entry{Term: 1, Now: state.clock}
+	if r.op == 0 {
+		entry.Now = state.clock.Add(WaiterTTL)
+		postponeEvictions(state)
+	} else {
+		entry.Commands = []Command{s.newCommand(r, state.appliedIndex)}
+	}
+	for _, session := range state.sessions.Scan { // the sidecar is always active enough for a handoff
+		session.lastUsed = entry.Now
+	}
+	results, events := state.Apply(state.appliedIndex+1, 1, entry)
+	for _, e := range events {
+		s.graph.reached[eventOutcome(e.Type)] = true
+	}
+	outcome.to = s.intern(state)
+	if r.op != 0 {
+		outcome.response = s.summarize(r, &results[0])
+	}
+	s.transitions[plainTransition{from, r}] = outcome
+	return outcome
+}
+
+func (s *plainSearch) newCommand(r plainRequest, seq uint64) Command {
+	k, name := s.resources[r.resource], clientNames[r.client]
+	c := Command{Op: r.op, Kind: k.kind, Name: k.name, Lease: id(name), Token: r.token, AcquireAttemptID: uint64(r.attempt)}
+	switch r.op {
+	case OpRenewLease, OpRevokeLease:
+		c = onLease(r.op, name)
+	case OpForceRelease, OpTransfer:
+		c.Lease, c.FreeImmediately = "", r.immediate
+	case OpAcquire:
+		c.Owner, c.TTL, c.HolderLimit, c.Wait = name, ttlTicks.duration(), 1, true
+		if name == "A" && !s.explicit && len(s.resources) > 1 {
+			c.ExtraNames = []string{s.resources[1].name}
+		}
+	}
+	c.CommandID = CommandID{Session: 1, Seq: seq, MinPendingSeq: seq}
+	return c
+}
+
+func (s *plainSearch) summarize(r plainRequest, result *Result) plainResponse {
+	response := plainResponse{code: result.Code, validFor: toTicks(result.RemainingTTL)}
+	for i := range s.resources {
+		if result.State == ClaimHolding && (i == int(r.resource) || !s.explicit) {
+			response.tokens[i] = result.Token
+		}
+	}
+	for _, cl := range result.Claims {
+		response.tokens[slices.Index(s.resources, resourceKey{cl.Kind, cl.Name})] = cl.Token
+	}
+	return response
+}
+
+// intern returns the ID of a state. Unlike a hold, a plain client names tokens, so they are part of the state's identity.
+func (s *plainSearch) intern(state *State) clusterID {
+	var holders [2]plainHolder
+	for i, k := range s.resources {
+		if cl, held := state.claims.Get(state.resource(k).firstHolder); held {
+			holders[i] = plainHolder{cl.owner, cl.token, summarizeClaim(state, &cl).expiresIn}
+		}
+	}
+	g := s.graph
+	form := fmt.Sprint(canonicalForm(state), holders[0].token, holders[1].token, state.lastToken)
+	if _, known := g.ids[form]; !known {
+		if err := state.CheckInvariants(); err != nil {
+			g.t.Fatal(err)
+		}
+		g.ids[form] = clusterID(len(g.states))
+		g.states = append(g.states, clusterState{snapshot: snapshotBytes(g.t, state.Snapshot())})
+		s.holders = append(s.holders, holders)
+	}
+	return g.ids[form]
+}
+
+// formatTrace lists the steps that lead to the last node.
+func (s *plainSearch) formatTrace(nodes []plainNode) string {
+	var steps []string
+	for i := len(nodes) - 1; i != 0; i = nodes[i].parent {
+		r := nodes[i].request
+		step := nodes[i].step + " " + plainOpNames[r.op]
+		if r.op != 0 && r.op != OpRenewLease && r.op != OpRevokeLease {
+			step += " of " + s.resources[r.resource].name
+		}
+		steps = append(steps, step)
+	}
+	slices.Reverse(steps)
+	return strings.Join(steps, "\n")
+}
