@@ -2904,9 +2904,8 @@ components:
       items: {$ref: '#/components/schemas/Name'}
     LeaseID:
       description: >-
-        The ID of a lease. Anyone who knows it can renew and release the lease, so keep it out of logs. The prefix `sl_`
-        is reserved for IDs that the sidecar generates. A request that passes such an ID never creates the lease, and fails
-        with 410 `lease_ended` if it does not exist.
+        The ID of a lease. Anyone who knows it can renew and release the lease, so keep it out of logs. IDs that the
+        sidecar generates start with `sl_`, and work like those that a client chooses. The prefix `sl_consul-` is reserved.
       type: string
       pattern: '^[A-Za-z0-9_-]{22,64}$'
     Owner:

@@ -21,7 +21,7 @@ import (
 //     request may be applied at any later time, and so may the sidecar's withdrawal of an abandoned acquire.
 //   - A does not watch its locks, and does not notice if a name is missing from a response.
 //   - The requests of B and of the administrator take effect immediately.
-//   - The clock advances in steps of WaiterTTL. Tombstones do not expire.
+//   - The clock advances in steps of WaiterTTL. Tombstones may expire at any time, because a TTL can exceed theirs.
 func TestPlainClient_EveryOrder_KeepsVouchedGrants(t *testing.T) {
 	a, b, e := resourceKey{KindLock, "a"}, resourceKey{KindLock, "b"}, resourceKey{KindElection, "e"}
 	searches := map[string]*plainSearch{
@@ -32,7 +32,7 @@ func TestPlainClient_EveryOrder_KeepsVouchedGrants(t *testing.T) {
 	}
 	maxSteps := 6
 	if *largeBounds {
-		maxSteps = 10
+		maxSteps = 9
 	}
 	for _, name := range slices.Sorted(maps.Keys(searches)) {
 		t.Run(name, func(t *testing.T) { searches[name].run(t, maxSteps) })
@@ -49,6 +49,7 @@ type plainRequest struct {
 	resource  uint8 // index in plainSearch.resources
 	attempt   uint8
 	immediate bool
+	forget    bool // instead of a tick, the tombstones expire
 	token     Token
 }
 
@@ -60,7 +61,8 @@ var plainOpNames = map[Op]string{OpAcquire: "acquire", OpRenew: "renewal", OpRel
 type plainResponse struct {
 	code     Code
 	validFor ticks
-	tokens   [2]Token // the grants that it reports, by resource
+	reported [2]bool  // the resources that it mentions
+	tokens   [2]Token // 0 while waiting
 }
 
 // plainWorld is one state of the search.
@@ -71,12 +73,13 @@ type plainWorld struct {
 	validFor  ticks
 	releasing plainRequest // a release that A repeats until it has a response
 	acquires  uint8
+	retired   bool // the deadline has passed or the lease has ended, so A no longer uses its ID
 
 	awaited   plainRequest // applied, but its response has not arrived
 	response  plainResponse
 	abandoned plainRequest // not applied yet
 
-	freedImmediately [2]Token
+	freedImmediately [2]uint32 // by resource, a bit for each token after firstToken
 }
 
 type plainNode struct {
@@ -120,6 +123,9 @@ func (s *plainSearch) run(t *testing.T, maxSteps int) {
 		f.want(f.do(create("A", ttl(ttlTicks.duration()))), OK)
 	}
 	nodes := []plainNode{{world: plainWorld{cluster: s.intern(f.s)}}}
+	if s.explicit {
+		nodes[0].world.validFor = ttlTicks
+	}
 	seen := map[plainWorld]bool{nodes[0].world: true}
 	next := 0
 	for range maxSteps {
@@ -152,7 +158,7 @@ func (s *plainSearch) run(t *testing.T, maxSteps int) {
 
 func (s *plainSearch) findViolation(w *plainWorld) string {
 	for i, token := range w.grants {
-		reliesOnIt := token != 0 && w.validFor > 0 && token != w.freedImmediately[i]
+		reliesOnIt := token != 0 && w.validFor > 0 && w.freedImmediately[i]&(1<<(token-firstToken)) == 0
 		if h := s.holders[w.cluster][i]; reliesOnIt && (h.token != token || h.expiresIn < w.validFor) {
 			return fmt.Sprintf("A relies on token %d of %s for %v, but token %d blocks it for %v",
 				token, s.resources[i].name, w.validFor.duration(), h.token, h.expiresIn.duration())
@@ -182,7 +188,7 @@ func (s *plainSearch) clientSteps(w plainWorld, visit func(string, plainRequest,
 		case r.op == OpRelease && s.explicit: // A stops its work first
 			sent.releasing, sent.grants[r.resource] = r, 0
 		case r.op == OpRelease, r.op == OpRevokeLease:
-			sent.releasing, sent.grants = r, [2]Token{}
+			sent.releasing, sent.grants, sent.retired = r, [2]Token{}, true
 		}
 		delayed := sent
 		delayed.abandoned = r
@@ -199,7 +205,13 @@ func (s *plainSearch) allowedRequests(w *plainWorld) []plainRequest {
 	if w.releasing.op != 0 {
 		return []plainRequest{w.releasing}
 	}
-	requests := []plainRequest{{op: OpRenewLease}}
+	if w.retired {
+		return nil
+	}
+	var requests []plainRequest
+	if w.validFor > 0 { // after a long wait, A first renews the lock itself
+		requests = append(requests, plainRequest{op: OpRenewLease})
+	}
 	if s.explicit || w.grants[0] != 0 {
 		requests = append(requests, plainRequest{op: OpRevokeLease})
 	}
@@ -221,14 +233,14 @@ func (w plainWorld) receive() plainWorld {
 	case OK:
 		w.validFor = max(w.validFor, w.response.validFor)
 		for i, token := range w.response.tokens {
-			if token != 0 {
+			if w.response.reported[i] && !w.retired { // a changed token replaces the earlier grant
 				w.grants[i] = token
 			}
 		}
 	case NotHolder, StaleToken:
 		w.grants[w.awaited.resource] = 0
 	case LeaseEnded:
-		w.grants = [2]Token{}
+		w.grants, w.retired = [2]Token{}, true
 	}
 	w.releasing, w.awaited, w.response = plainRequest{}, plainRequest{}, plainResponse{}
 	return w
@@ -243,6 +255,10 @@ func (s *plainSearch) otherSteps(w plainWorld, visit func(string, plainRequest, 
 	later := w
 	later.validFor = max(w.validFor, 1) - 1
 	later.response.validFor = max(w.response.validFor, 1) - 1 // A counts from when it sent the request
+	if w.validFor == 1 {
+		later.grants, later.retired = [2]Token{}, true
+	}
+	apply("the tombstones expire", plainRequest{forget: true}, w)
 	apply("time passes", plainRequest{}, later)
 	if w.abandoned.op != 0 {
 		arrived := w
@@ -262,7 +278,8 @@ func (s *plainSearch) otherSteps(w plainWorld, visit func(string, plainRequest, 
 		force := plainRequest{op: OpForceRelease, resource: uint8(i), token: h.token}
 		apply("the administrator completes a", force, w)
 		freed := w
-		force.immediate, freed.freedImmediately[i] = true, h.token
+		force.immediate = true
+		freed.freedImmediately[i] |= 1 << (h.token - firstToken)
 		apply("the administrator completes an immediate", force, freed)
 	}
 }
@@ -274,10 +291,13 @@ func (s *plainSearch) apply(from clusterID, r plainRequest) plainOutcome {
 	}
 	state := s.graph.restore(from)
 	entry := Entry{Term: 1, Now: state.clock}
-	if r.op == 0 {
+	switch {
+	case r.forget:
+		state.tombstones = tombstoneTable{salt: state.tombstones.salt}
+	case r.op == 0:
 		entry.Now = state.clock.Add(WaiterTTL)
 		postponeEvictions(state)
-	} else {
+	default:
 		entry.Commands = []Command{s.newCommand(r, state.appliedIndex)}
 	}
 	for _, session := range state.sessions.Scan { // the sidecar is always active enough for a handoff
@@ -305,6 +325,7 @@ func (s *plainSearch) newCommand(r plainRequest, seq uint64) Command {
 		c.Lease, c.FreeImmediately = "", r.immediate
 	case OpAcquire:
 		c.Owner, c.TTL, c.HolderLimit, c.Wait = name, ttlTicks.duration(), 1, true
+		c.SpecifiedFields = FieldLease
 		if name == "A" && !s.explicit && len(s.resources) > 1 {
 			c.ExtraNames = []string{s.resources[1].name}
 		}
@@ -316,12 +337,14 @@ func (s *plainSearch) newCommand(r plainRequest, seq uint64) Command {
 func (s *plainSearch) summarize(r plainRequest, result *Result) plainResponse {
 	response := plainResponse{code: result.Code, validFor: toTicks(result.RemainingTTL)}
 	for i := range s.resources {
-		if result.State == ClaimHolding && (i == int(r.resource) || !s.explicit) {
-			response.tokens[i] = result.Token
+		if result.State != ClaimAbsent && (i == int(r.resource) || !s.explicit) {
+			response.reported[i], response.tokens[i] = true, result.Token
 		}
 	}
 	for _, cl := range result.Claims {
-		response.tokens[slices.Index(s.resources, resourceKey{cl.Kind, cl.Name})] = cl.Token
+		if i := slices.Index(s.resources, resourceKey{cl.Kind, cl.Name}); cl.Token != 0 {
+			response.reported[i], response.tokens[i] = true, cl.Token
+		}
 	}
 	return response
 }

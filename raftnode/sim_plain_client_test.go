@@ -17,7 +17,7 @@ const plainTTL = time.Second
 type plainLease struct {
 	p        *simProgram
 	id       string
-	deadline time.Duration // by the program's clock
+	deadline time.Duration // by the program's clock; 0 before the first response
 	grants   []plainGrant
 }
 
@@ -29,7 +29,7 @@ type plainGrant struct {
 // plainWorkload works under locks or a leadership for a few TTLs, during which an administrator often revokes one of them.
 func (p *simProgram) plainWorkload(prefix string) {
 	defer time.Sleep(50 * time.Millisecond)
-	l := &plainLease{p: p, id: fmt.Sprintf("plain-%020d", p.rng.Uint64())}
+	l := &plainLease{p: p, id: fmt.Sprintf("sl_plain-%020d", p.rng.Uint64())}
 	whole := "/v1/leases/" + l.id
 	params := fmt.Sprintf("?lease=%s&owner=%s&ttl=%v", l.id, p.name, plainTTL)
 	a, b, election := "/v1/locks/"+prefix+"-a", "/v1/locks/"+prefix+"-b", "/v1/elections/"+prefix
@@ -78,7 +78,7 @@ func (l *plainLease) acquire(target string, paths ...string) {
 
 // work uses all grants until the deadline passes, a renewal reports a loss, or the work is done.
 func (l *plainLease) work(renewal string) {
-	if l.p.clock() >= l.deadline {
+	if l.isPastDeadline() {
 		return
 	}
 	var intervals []func()
@@ -87,18 +87,24 @@ func (l *plainLease) work(renewal string) {
 	}
 	for range 3 + l.p.rng.IntN(8) {
 		time.Sleep(plainTTL / 3)
-		if l.p.clock() >= l.deadline {
+		if l.isPastDeadline() {
 			return
 		}
 		for _, extend := range intervals {
 			extend()
 		}
-		switch status, _ := l.send("PUT", renewal); status {
+		status, token := l.send("PUT", renewal)
+		if token != 0 && token != l.grants[0].token {
+			return
+		}
+		switch status {
 		case http.StatusConflict, http.StatusGone, http.StatusPreconditionFailed:
 			return
 		}
 	}
 }
+
+func (l *plainLease) isPastDeadline() bool { return l.deadline != 0 && l.p.clock() >= l.deadline }
 
 // retry repeats a request a few times while its outcome is unknown.
 func (l *plainLease) retry(method, target string) (status int, token uint64) {
@@ -113,8 +119,11 @@ func (l *plainLease) retry(method, target string) (status int, token uint64) {
 // send makes one request, and takes the deadline from a successful response. The status is 0 if the response is lost.
 func (l *plainLease) send(method, target string) (status int, token uint64) {
 	sentAt := l.p.clock()
+	if l.isPastDeadline() && method != "DELETE" {
+		return 0, 0
+	}
 	status, grant := l.p.sendPlain(method, "localhost", target)
-	if l.p.rng.IntN(10) == 0 {
+	if l.isPastDeadline() || l.p.rng.IntN(10) == 0 {
 		return 0, 0
 	}
 	if status/100 == 2 {
