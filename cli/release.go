@@ -151,7 +151,8 @@ func (r *releaseCommand) dryRunError(grants []namedGrant) error {
 	if r.Name != "" {
 		add = fmt.Sprintf("--token %d %s", grants[0].Token, add)
 	}
-	return &exitError{code: ExitUsage, message: text + "\nTo release, repeat the command with: " + add}
+	return &exitError{code: ExitUsage, message: text + "\nAny other grants of the same lease are revoked too." +
+		"\nTo release, repeat the command with: " + add}
 }
 
 // stopHolderAdvice returns advice on how to stop a force-released holder that may still be running. The text ends with

@@ -63,7 +63,7 @@ func (f *sharedGrantFixture) apply(c lease.Command) lease.Result {
 func TestRelease_GrantSpansPrefixes_AuthorizesAndAuditsEveryLock(t *testing.T) {
 	const (
 		release  = "/v1/locks/web.shared?lease=" + clientLeaseID
-		forced   = `msg=force_released .*lock=web.shared .*\n.*msg=force_released .*lock=pay.ledger `
+		forced   = `msg=force_released .*lock=web.shared .*also_revoked=.*pay.ledger `
 		released = `msg=released .*locks="\[pay.ledger web.shared\]"`
 	)
 	for name, c := range map[string]struct {
@@ -122,7 +122,7 @@ func TestRevocation_ExplicitLease_AuthorizesAndNamesItsOtherGrants(t *testing.T)
 			if want := `"also_revoked":[{"kind":"lock","name":"pay.run","token":1003}]`; !strings.Contains(string(body), want) {
 				t.Errorf("%s is missing from %s", want, body)
 			}
-			want := `election=web.boss .*token=1002 .*\n.*msg=force_released .*lock=pay.run .*token=1003 `
+			want := `election=web.boss .*token=1002 .*also_revoked=.*pay.run .*1003`
 			if !regexp.MustCompile(want).MatchString(f.audit.String()) {
 				t.Errorf("no records match %s in:\n%s", want, &f.audit)
 			}

@@ -43,6 +43,9 @@ func (s *stateReader) multiLockClaims(cl *claim) []Claim {
 
 // claimsRevokedWith is like multiLockClaims for a revocation of cl, which also ends the other claims of an explicit lease.
 func (s *stateReader) claimsRevokedWith(cl *claim) []Claim {
+	if cl.ofExplicitLease { // already revoked
+		return listClaims(s.revokedClaimsOf(cl.lease))
+	}
 	r, _ := s.leases.Get(cl.lease)
 	if !r.explicit || r.id.isConsulSession() || r.claims.len() == 1 {
 		return s.multiLockClaims(cl)

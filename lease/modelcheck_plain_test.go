@@ -55,7 +55,7 @@ type plainRequest struct {
 
 var plainOpNames = map[Op]string{OpAcquire: "acquire", OpRenew: "renewal", OpRelease: "release",
 	OpRenewLease: "lease renewal", OpRevokeLease: "lease release", OpDisconnect: "withdrawal",
-	OpForceRelease: "force release", OpTransfer: "transfer"}
+	OpForceRelease: "force release", OpTransfer: "transfer", OpCreateLease: "lease creation"}
 
 // plainResponse is the part of a Result that A acts on.
 type plainResponse struct {
@@ -69,11 +69,11 @@ type plainResponse struct {
 type plainWorld struct {
 	cluster clusterID
 
-	grants    [2]Token // received and not released
-	validFor  ticks
-	releasing plainRequest // a release that A repeats until it has a response
-	acquires  uint8
-	retired   bool // the deadline has passed or the lease has ended, so A no longer uses its ID
+	grants   [2]Token // received and not released
+	validFor ticks
+	released [2]Token // the last token for which A has sent a release
+	acquires uint8
+	retired  bool // the deadline has passed or the lease has ended, so A no longer uses its ID
 
 	awaited   plainRequest // applied, but its response has not arrived
 	response  plainResponse
@@ -186,9 +186,9 @@ func (s *plainSearch) clientSteps(w plainWorld, visit func(string, plainRequest,
 		case r.op == OpAcquire:
 			sent.acquires++
 		case r.op == OpRelease && s.explicit: // A stops its work first
-			sent.releasing, sent.grants[r.resource] = r, 0
+			sent.released[r.resource], sent.grants[r.resource] = r.token, 0
 		case r.op == OpRelease, r.op == OpRevokeLease:
-			sent.releasing, sent.grants, sent.retired = r, [2]Token{}, true
+			sent.grants, sent.retired = [2]Token{}, true
 		}
 		delayed := sent
 		delayed.abandoned = r
@@ -202,13 +202,13 @@ func (s *plainSearch) clientSteps(w plainWorld, visit func(string, plainRequest,
 }
 
 func (s *plainSearch) allowedRequests(w *plainWorld) []plainRequest {
-	if w.releasing.op != 0 {
-		return []plainRequest{w.releasing}
-	}
 	if w.retired {
-		return nil
+		return []plainRequest{{op: OpRevokeLease}}
 	}
 	var requests []plainRequest
+	if s.explicit {
+		requests = append(requests, plainRequest{op: OpCreateLease})
+	}
 	if w.validFor > 0 { // after a long wait, A first renews the lock itself
 		requests = append(requests, plainRequest{op: OpRenewLease})
 	}
@@ -233,7 +233,7 @@ func (w plainWorld) receive() plainWorld {
 	case OK:
 		w.validFor = max(w.validFor, w.response.validFor)
 		for i, token := range w.response.tokens {
-			if w.response.reported[i] && !w.retired { // a changed token replaces the earlier grant
+			if w.response.reported[i] && !w.retired && (token == 0 || token != w.released[i]) { // a changed token replaces the earlier grant
 				w.grants[i] = token
 			}
 		}
@@ -242,7 +242,7 @@ func (w plainWorld) receive() plainWorld {
 	case LeaseEnded:
 		w.grants, w.retired = [2]Token{}, true
 	}
-	w.releasing, w.awaited, w.response = plainRequest{}, plainRequest{}, plainResponse{}
+	w.awaited, w.response = plainRequest{}, plainResponse{}
 	return w
 }
 
@@ -321,6 +321,8 @@ func (s *plainSearch) newCommand(r plainRequest, seq uint64) Command {
 	switch r.op {
 	case OpRenewLease, OpRevokeLease:
 		c = onLease(r.op, name)
+	case OpCreateLease:
+		c = create(name, ttl(ttlTicks.duration()), callerChosenID)
 	case OpForceRelease, OpTransfer:
 		c.Lease, c.FreeImmediately = "", r.immediate
 	case OpAcquire:
@@ -376,7 +378,7 @@ func (s *plainSearch) formatTrace(nodes []plainNode) string {
 	for i := len(nodes) - 1; i != 0; i = nodes[i].parent {
 		r := nodes[i].request
 		step := nodes[i].step + " " + plainOpNames[r.op]
-		if r.op != 0 && r.op != OpRenewLease && r.op != OpRevokeLease {
+		if r.op != 0 && !r.op.ListsLeaseClaims() {
 			step += " of " + s.resources[r.resource].name
 		}
 		steps = append(steps, step)

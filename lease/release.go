@@ -68,7 +68,7 @@ func (s *commandExecutor) releaseEarlierGrant(r *leaseRecord, cl *claim, c *Comm
 // A release with an exit code also frees a revoked claim, but it fails. The round was recorded as lost when the claim
 // was revoked, and success would tell the holder that its exit code has been recorded.
 func (s *commandExecutor) releaseAfterLeaseEnd(c *Command, e *leaseEndInfo) Result {
-	if revoked, found := s.findRevokedClaim(c); found {
+	if revoked, found := s.findRevokedGrant(c); found {
 		if revoked.ofExplicitLease && c.Token == 0 {
 			return Result{Code: TokenRequired, InvalidParam: "token"}
 		}

@@ -72,15 +72,28 @@ func TestRevocation_ExplicitLease_EndsLeaseAndBlocksItsOtherLocks(t *testing.T) 
 }
 
 func TestForceRelease_ImmediateOnMultiLock_FreesOnlyNamedLock(t *testing.T) {
-	r := newFixture(t)
-	both := acquire("a", "s")
-	both.ExtraNames = []string{"b"}
-	grant := r.wantHeld(r.do(both))
-	r.want(r.do(forceRelease("a", grant.Token, immediate)), OK)
-	r.wantHolders("a")
-	r.wantHolders("b", "s")
-	r.want(r.do(forceRelease("b", grant.Token, immediate)), OK)
-	r.wantHolders("b")
+	for _, free := range []Command{forceRelease("b", tokenOfA, immediate), release("a", "s"), release("b", "s")} {
+		r := newFixture(t)
+		both := acquire("a", "s")
+		both.ExtraNames = []string{"b"}
+		r.wantHeld(r.do(both))
+		r.want(r.do(forceRelease("a", tokenOfA, immediate)), OK)
+		r.wantHeld(r.do(acquire("a", "next")))
+		r.want(r.do(release("a", "s", token(tokenOfB))), LeaseEnded)
+		r.wantHolders("b", "s")
+		r.want(r.do(free), OK)
+		r.wantHolders("a", "next")
+		r.wantHolders("b")
+	}
+}
+
+// The first response may have been lost.
+func TestForceRelease_Repeated_ListsOtherGrantsAgain(t *testing.T) {
+	r := newSharedLeaseFixture(t)
+	r.want(r.do(forceRelease("a", tokenOfA)), OK)
+	if got := r.want(r.do(forceRelease("a", tokenOfA, immediate)), OK).ReleasedClaims; len(got) != 3 {
+		t.Errorf("the result lists %+v, want all three grants", got)
+	}
 }
 
 func TestForceRelease_ConsulSession_KeepsItsOtherLocks(t *testing.T) {

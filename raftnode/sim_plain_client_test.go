@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/sidelock/sidelock/api"
@@ -94,7 +95,7 @@ func (l *plainLease) work(renewal string) {
 			extend()
 		}
 		status, token := l.send("PUT", renewal)
-		if token != 0 && token != l.grants[0].token {
+		if status == http.StatusOK && strings.HasPrefix(renewal, l.grants[0].path) && token != l.grants[0].token {
 			return
 		}
 		switch status {

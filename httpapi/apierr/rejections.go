@@ -107,6 +107,9 @@ func rejectionCodeMessage(p *Problem) string {
 			"a request without either is exclusive"
 	case r.Code == lease.LeaseMismatch && r.InvalidParam != "":
 		return "this lease was created with a different " + r.InvalidParam
+	case r.Code == lease.LeaseEnded && (r.EndReason == lease.ReasonForceReleased || r.EndReason == lease.ReasonTransferred):
+		return "this lease was revoked; stop the work that relied on it, release whatever it still blocks, " +
+			"and acquire again with a new lease ID or without one"
 	case r.Code == lease.LeaseEnded && r.EndReason == lease.NotEnded:
 		return "lease not found; it never existed, or it expired or was released long ago; " +
 			errorCodeTable[lease.LeaseEnded].hint
