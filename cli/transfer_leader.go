@@ -50,7 +50,7 @@ func (t *transferElectionLeaderCommand) Run(ctx context.Context, inv *invocation
 		return fmt.Errorf("nothing was done: the leader of election %s is already stopping (%s)", formatName(t.Name),
 			replaceUnprintable(before.Leader.EndReason))
 	}
-	cancelHint := t.scheduleHint(inv, before.Leader.Owner)
+	cancelHint := t.scheduleHint(inv, before.Leader)
 	transfer, err := cl.TransferLeadership(ctx, t.Name, before.Leader.Token, t.To)
 	cancelHint()
 	printAlsoRevoked(inv, transfer.AlsoRevoked)
@@ -73,7 +73,7 @@ func (t *transferElectionLeaderCommand) Run(ctx context.Context, inv *invocation
 
 // scheduleHint explains a slow transfer on standard error. Without a program behind it, a leader never resigns, and the
 // command would wait silently for its whole TTL. Nothing is printed after cancel has returned.
-func (t *transferElectionLeaderCommand) scheduleHint(inv *invocation, leader string) (cancel func()) {
+func (t *transferElectionLeaderCommand) scheduleHint(inv *invocation, leader *api.Leader) (cancel func()) {
 	server := t.serverURL()
 	if !strings.HasPrefix(server, "http") {
 		server = defaultServer
@@ -84,9 +84,9 @@ func (t *transferElectionLeaderCommand) scheduleHint(inv *invocation, leader str
 		defer close(printed)
 		fmt.Fprintf(inv.stderr, `%[1]s: waiting for %[2]s to resign or expire, and for its successor to confirm
 Client libraries and sidelock elect do that by themselves. Candidates that use plain requests must send:
-  the leader, once it has stopped:   curl -X DELETE -d lease=LEASE_ID %[3]s
+  the leader, once it has stopped:   curl -X DELETE -d lease=LEASE_ID -d token=%[4]d %[3]s
   the successor, twice within 15s:   curl -X PUT -d lease=LEASE_ID %[3]s
-`, inv.commandPath, replaceUnprintable(leader), election)
+`, inv.commandPath, replaceUnprintable(leader.Owner), election, leader.Token)
 	})
 	return func() {
 		if !timer.Stop() {

@@ -134,7 +134,7 @@ func (s *commandExecutor) forceRelease(c *Command) Result {
 	}
 	if c.FreeImmediately {
 		until = 0
-		s.freeRevokedClaim(cl.id)
+		s.freeImmediately(&cl)
 	}
 	return Result{
 		Owner:            cl.owner,
@@ -142,6 +142,18 @@ func (s *commandExecutor) forceRelease(c *Command) Result {
 		MaxTimeUntilFree: max(0, until.Sub(s.clock)),
 		ValueDeleted:     hadValue && c.DeleteLockValue,
 		ReleasedClaims:   released,
+	}
+}
+
+// freeImmediately frees one revoked claim. Any siblings remember its name, by which the holder may still release them.
+func (s *commandExecutor) freeImmediately(cl *claim) {
+	s.freeRevokedClaim(cl.id)
+	if !cl.multiLock {
+		return
+	}
+	for _, sibling := range s.revokedSiblingClaims(cl) {
+		sibling.freedSiblings = sibling.freedSiblings.with(cl.key().hash())
+		s.claims.Set(sibling.id, sibling)
 	}
 }
 

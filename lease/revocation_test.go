@@ -79,6 +79,8 @@ func TestForceRelease_ImmediateOnMultiLock_FreesOnlyNamedLock(t *testing.T) {
 		r.wantHeld(r.do(both))
 		r.want(r.do(forceRelease("a", tokenOfA, immediate)), OK)
 		r.wantHeld(r.do(acquire("a", "next")))
+		r.restore()
+		r.want(r.do(release("unrelated", "s")), LeaseEnded)
 		r.want(r.do(release("a", "s", token(tokenOfB))), LeaseEnded)
 		r.wantHolders("b", "s")
 		r.want(r.do(free), OK)
