@@ -48,6 +48,8 @@ func (s *State) advanceClock(now ClusterTime) {
 			s.expireClaim(d.claimID)
 		case d.claimID == lockDelayStartClaimID:
 			s.startLockDelay(&r)
+		case r.isRevoked():
+			s.endLease(r, r.revokeReason, "")
 		default:
 			s.endLease(r, ReasonExpired, "")
 		}

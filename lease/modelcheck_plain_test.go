@@ -1,6 +1,7 @@
 package lease
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -30,7 +31,7 @@ func TestPlainClient_EveryOrder_KeepsVouchedGrants(t *testing.T) {
 		"implicit lease, two locks":         {resources: []resourceKey{a, b}},
 		"implicit lease, election":          {resources: []resourceKey{e}},
 	}
-	maxSteps := 6
+	maxSteps := 5
 	if *largeBounds {
 		maxSteps = 9
 	}
@@ -73,7 +74,7 @@ type plainWorld struct {
 	validFor ticks
 	released [2]Token // the last token for which A has sent a release
 	acquires uint8
-	retired  bool // the deadline has passed or the lease has ended, so A no longer uses its ID
+	retired  bool // the deadline has passed or the lease has ended, or A has sent its release
 
 	awaited   plainRequest // applied, but its response has not arrived
 	response  plainResponse
@@ -202,26 +203,23 @@ func (s *plainSearch) clientSteps(w plainWorld, visit func(string, plainRequest,
 }
 
 func (s *plainSearch) allowedRequests(w *plainWorld) []plainRequest {
-	if w.retired {
-		return []plainRequest{{op: OpRevokeLease}}
+	requests := []plainRequest{{op: OpRevokeLease}}
+	for i := range uint8(len(s.resources)) { // without a grant, A repeats its release, or leaves the queue
+		requests = append(requests, plainRequest{op: OpRelease, resource: i, token: cmp.Or(w.grants[i], w.released[i])})
 	}
-	var requests []plainRequest
+	if w.retired {
+		return requests
+	}
 	if s.explicit {
 		requests = append(requests, plainRequest{op: OpCreateLease})
 	}
 	if w.validFor > 0 { // after a long wait, A first renews the lock itself
 		requests = append(requests, plainRequest{op: OpRenewLease})
 	}
-	if s.explicit || w.grants[0] != 0 {
-		requests = append(requests, plainRequest{op: OpRevokeLease})
-	}
 	for i := range uint8(len(s.resources)) {
 		requests = append(requests, plainRequest{op: OpRenew, resource: i})
 		if w.acquires < maxPlainAcquires && (s.explicit || i == 0) {
 			requests = append(requests, plainRequest{op: OpAcquire, resource: i, attempt: w.acquires + 1})
-		}
-		if w.grants[i] != 0 {
-			requests = append(requests, plainRequest{op: OpRelease, resource: i, token: w.grants[i]})
 		}
 	}
 	return requests

@@ -476,7 +476,7 @@ func truncateToHistoryLength(list []Event) []Event { return list[max(0, len(list
 // leader uses it to respond to waiting requests.
 func (s *stateReader) ClaimStateOf(kind ResourceKind, name string, id ID) (ClaimState, bool) {
 	r, ok := s.leases.Get(id)
-	if !ok {
+	if !ok || r.isRevoked() {
 		return ClaimAbsent, false
 	}
 	cl, ok := s.findClaim(&r, resourceKey{kind, name})

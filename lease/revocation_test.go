@@ -89,6 +89,28 @@ func TestForceRelease_ImmediateOnMultiLock_FreesOnlyNamedLock(t *testing.T) {
 	}
 }
 
+// Its client may not have noticed, and would take a new implicit lease with the same ID for the old one.
+func TestRevocation_ExplicitLease_KeepsItsIDUntilTheDeadline(t *testing.T) {
+	r := newFixture(t)
+	r.doBatch(create("s", ttl(time.Hour)), acquire("a", "s"))
+	r.want(r.do(forceRelease("a", tokenOfA, immediate)), OK)
+	if _, alive := r.s.ClaimStateOf(KindLock, "a", id("s")); alive {
+		t.Error("waiters are told that the lease is alive")
+	}
+	if got := r.s.Query(Query{Type: QueryLeaseList, PageSize: 1}); got.Code != OK || len(got.Leases) > 0 {
+		t.Errorf("the list of leases is %+v", got)
+	}
+	for range 2 {
+		r.tick(30 * time.Minute)
+		r.restore()
+		if got := r.want(r.do(acquire("b", "s")), LeaseEnded); got.EndReason != ReasonForceReleased {
+			t.Errorf("the reason is %v", got.EndReason)
+		}
+	}
+	r.tick(2 * TombstoneTTL)
+	r.wantHeld(r.do(acquire("b", "s")))
+}
+
 // The first response may have been lost.
 func TestForceRelease_Repeated_ListsOtherGrantsAgain(t *testing.T) {
 	r := newSharedLeaseFixture(t)
