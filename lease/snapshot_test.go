@@ -17,7 +17,8 @@ import (
 func populate(r *fixture) {
 	r.t.Helper()
 	r.do(create("s", metadata(MetadataPair{"pod", "x"})))
-	old := r.do(acquire("db", "s")).Token
+	r.do(create("revoked"))
+	old := r.do(acquire("db", "revoked")).Token
 	r.do(acquire("db", "b", wait, attempt(1)))
 	r.do(forceRelease("db", old))
 	for i, name := range []string{"mon", "tue", "wed"} {
