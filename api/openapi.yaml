@@ -395,7 +395,7 @@ paths:
       description: >-
         Revokes the grant that has this fencing token, without requiring its lease ID. The holder is notified
         immediately. The lock becomes available when the holder releases it, or after `free_in_ms` at the latest.
-        This ends the whole lease, so the API key's prefixes must cover everything that the lease holds or waits for.
+        This revokes the whole lease, so the API key's prefixes must cover everything that the lease holds or waits for.
       requestBody:
         content:
           application/x-www-form-urlencoded: {schema: {$ref: '#/components/schemas/ForceReleaseRequest'}}
@@ -1259,7 +1259,7 @@ paths:
       description: >-
         Revokes the leadership that has this fencing token, without requiring its lease ID. The leader is notified
         immediately. The next candidate takes over when the former leader resigns, or after `free_in_ms` at the latest.
-        This ends the whole lease, so the API key's prefixes must cover everything that the lease holds or waits for.
+        This revokes the whole lease, so the API key's prefixes must cover everything that the lease holds or waits for.
       requestBody:
         content:
           application/x-www-form-urlencoded: {schema: {$ref: '#/components/schemas/ForceReleaseRequest'}}
@@ -1298,7 +1298,7 @@ paths:
         standby is suitable, the leader is left alone. The successor takes over when the former leader resigns, or after
         `free_in_ms` at the latest. The transfer is complete when the election's `leader` has a greater token and its
         `transfer` is `confirmed`. A retry of a request that has taken effect fails with `stale_token`.
-        A transfer ends the leader's lease, so the API key's prefixes must cover everything that the lease holds or waits for.
+        A transfer revokes the leader's lease, so the API key's prefixes must cover everything that the lease holds or waits for.
       requestBody:
         content:
           application/x-www-form-urlencoded: {schema: {$ref: '#/components/schemas/TransferRequest'}}

@@ -41,7 +41,7 @@ func (s *stateReader) multiLockClaims(cl *claim) []Claim {
 	return listClaims(s.revokedSiblingClaims(cl))
 }
 
-// claimsRevokedWith is like multiLockClaims for a revocation of cl, which also ends the other claims of an explicit lease.
+// claimsRevokedWith is like multiLockClaims for a revocation of cl, which also revokes the other claims of an explicit lease.
 func (s *stateReader) claimsRevokedWith(cl *claim) []Claim {
 	if cl.ofExplicitLease { // already revoked
 		return listClaims(s.revokedClaimsOf(cl.lease))

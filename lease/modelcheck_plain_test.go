@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// TestPlainClient_EveryOrder_KeepsVouchedGrants is a bounded model checker for a client that sends plain requests, and
+// TestPlainClient_EveryOrder_HasOneHolder is a bounded model checker for a client that sends plain requests, and
 // follows "Rules for every client" in docs/guides/http-api.md. Client A uses one lease for up to two resources. Client B
 // competes for the last of them, and an administrator revokes A's grants. The cluster is the real State.
 //
@@ -23,7 +23,7 @@ import (
 //   - A does not watch its locks, and does not notice if a name is missing from a response.
 //   - The requests of B and of the administrator take effect immediately.
 //   - The clock advances in steps of WaiterTTL. Tombstones may expire at any time, because a TTL can exceed theirs.
-func TestPlainClient_EveryOrder_KeepsVouchedGrants(t *testing.T) {
+func TestPlainClient_EveryOrder_HasOneHolder(t *testing.T) {
 	a, b, e := resourceKey{KindLock, "a"}, resourceKey{KindLock, "b"}, resourceKey{KindElection, "e"}
 	searches := map[string]*plainSearch{
 		"explicit lease, two locks":         {explicit: true, resources: []resourceKey{a, b}},
@@ -74,7 +74,7 @@ type plainWorld struct {
 	validFor ticks
 	released [2]Token // the last token for which A has sent a release
 	acquires uint8
-	retired  bool // the deadline has passed or the lease has ended, or A has sent its release
+	retired  bool // A's deadline has passed, it has received LeaseEnded, or it has sent its release
 
 	awaited   plainRequest // applied, but its response has not arrived
 	response  plainResponse

@@ -33,7 +33,7 @@ type Config struct {
 type Controller struct {
 	Watches        *budget.Budget // event streams and blocking queries
 	RoundDeletions *budget.Budget // one slot, because these commands are expensive to apply
-	StateEncoder   *budget.Budget // one slot, because hundreds of streams encoding at once would delay all requests
+	StateEncoder   *budget.Budget // one slot, because hundreds of streams encoding concurrently would delay all requests
 	Bodies         *budget.Budget // bytes of large request bodies, until they are decoded
 	ValueWrites    *budget.Budget // bytes of large values, until they are stored
 	Reads          *budget.Budget // bytes of large results, until they are encoded
