@@ -19,7 +19,7 @@ import (
 // The model makes these assumptions:
 //
 //   - A waits for one request at a time. It may give up on the request before or after that is applied. One abandoned
-//     request may be applied at any later time, and so may the sidecar's withdrawal of an abandoned acquire.
+//     request may be applied at any later time, and so may the sidecar's withdrawal of an abandoned or failed acquire.
 //   - A does not watch its locks, and does not notice if a name is missing from a response.
 //   - The requests of B and of the administrator take effect immediately.
 //   - The clock advances in steps of WaiterTTL. Tombstones may expire at any time, because a TTL can exceed theirs.
@@ -55,7 +55,7 @@ type plainRequest struct {
 }
 
 var plainOpNames = map[Op]string{OpAcquire: "acquire", OpRenew: "renewal", OpRelease: "release",
-	OpRenewLease: "lease renewal", OpRevokeLease: "lease release", OpDisconnect: "withdrawal",
+	OpRenewLease: "lease renewal", OpRevokeLease: "lease release", OpDisconnect: "withdrawal", OpDetach: "detach",
 	OpForceRelease: "force release", OpTransfer: "transfer", OpCreateLease: "lease creation"}
 
 // plainResponse is the part of a Result that A acts on.
@@ -178,6 +178,8 @@ func (s *plainSearch) clientSteps(w plainWorld, visit func(string, plainRequest,
 		if r.op == OpAcquire {
 			w.abandoned = plainRequest{op: OpDisconnect, resource: r.resource, attempt: r.attempt}
 			visit("the sidecar sees A disconnect from its", r, w)
+			w.abandoned.op = OpDetach
+			visit("the sidecar returns an unknown outcome for A's", r, w)
 		}
 		return
 	}
@@ -321,6 +323,8 @@ func (s *plainSearch) newCommand(r plainRequest, seq uint64) Command {
 		c = onLease(r.op, name)
 	case OpCreateLease:
 		c = create(name, ttl(ttlTicks.duration()), callerChosenID)
+	case OpDetach:
+		c.GrantWithheld = true
 	case OpForceRelease, OpTransfer:
 		c.Lease, c.FreeImmediately = "", r.immediate
 	case OpAcquire:

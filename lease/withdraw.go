@@ -278,13 +278,24 @@ func (s *commandExecutor) withdrawOnDetach(c *Command) Result {
 	if i < 0 {
 		return rejected
 	}
-	if c.GrantWithheld { // a handoff may have overtaken this command
+	if c.GrantWithheld { // the sidecar has not passed on the result or the handoff
 		cl.acquireAttempts[i].grantReported = false
 	}
 	cl.detachAcquireAttempt(i)
 	s.claims.Set(cl.id, cl)
 	s.shortenUndeliveredGrant(&r, &cl)
+	if c.GrantWithheld {
+		s.shortenUnknownCampaign(&r, &cl)
+	}
 	return Result{}
+}
+
+// shortenUnknownCampaign makes a candidate expire within WaiterTTL if its only request has failed. Unlike a waiter for a
+// lock, a standby is given the full TTL, so any other request may have returned a deadline that must be kept.
+func (s *commandExecutor) shortenUnknownCampaign(r *leaseRecord, cl *claim) {
+	if cl.kind == KindElection && !r.explicit && !cl.campaignRenewed && !cl.grantReportedToAny() {
+		s.moveDeadline(r, min(r.deadline, s.clock.Add(WaiterTTL)))
+	}
 }
 
 // shortenUndeliveredGrant makes a grant expire within WaiterTTL if no client has been notified of it. Otherwise a

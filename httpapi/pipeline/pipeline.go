@@ -28,7 +28,7 @@ const (
 	// maxConcurrentHoldCloses is the number of holds that a pipeline closes concurrently.
 	maxConcurrentHoldCloses = 64
 	// closeHoldsTimeout applies when a pipeline closes its holds without releasing their locks. It limits the time
-	// spent on notifying the cluster. After the timeout, the remaining holds are closed without notification.
+	// spent on waiting for the cluster. After the timeout, the remaining holds are closed without waiting.
 	closeHoldsTimeout = 2 * time.Second
 	// finalReadTimeout limits the time spent on reading what a client sent before it closed its connection. After the
 	// timeout, its locks are left to expire.
@@ -365,8 +365,9 @@ func (p *pipeline) closeHolds(holds []*request, reason service.CloseReason) {
 	var wg sync.WaitGroup
 	for _, pr := range holds {
 		slots <- struct{}{}
-		if !pr.hold.CloseOptions(reason).Release && time.Since(start) > closeHoldsTimeout {
-			pr.hold.MarkReleased() // without notifying the cluster
+		if opts := pr.hold.CloseOptions(reason); !opts.Release && time.Since(start) > closeHoldsTimeout {
+			opts.NoWait = true
+			pr.hold.Close(opts)
 			<-slots
 			continue
 		}

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	unlimitedWait   = 10 * 365 * 24 * time.Hour // stands for an indefinite wait in a queue
+	unlimitedWait   = 10 * 365 * 24 * time.Hour // stands for an indefinite wait
 	withdrawTimeout = 10 * time.Second          // timeout for withdrawing an acquire request
 )
 
@@ -44,20 +44,38 @@ func (s *Service) acquire(ctx context.Context, c lease.Command, wait time.Durati
 	if callerDisconnected(ctx) && a.abandon(withdrawalOp(ctx)) {
 		return TimedResult{}, errDisconnected(ctx)
 	}
-	if failure, ok := errors.AsType[*replica.Error](err); ok && failure.Code == replica.CodeOutcomeUnknown && a.wasQueued {
-		a.abandon(lease.OpDetach) // the claim may still be queued, and must not keep a handoff that nobody receives
-	}
+	a.detachIfFailed(err)
 	if err == nil && out.Code == lease.OK && a.wasQueued {
 		out.Created = true // this request caused the grant, though its last command only observed it
 	}
 	return out, err
 }
 
+// detachIfFailed withdraws a request whose caller receives err instead of a result, so that a grant that nobody receives
+// expires within [lease.WaiterTTL].
+//
+// A client that chose its lease ID can retry or release at any time, so it keeps a grant that it did not have to wait for.
+// A Consul client even relies on such a grant once it has read the key.
+func (a *acquisition) detachIfFailed(err error) {
+	if isOutcomeUnknown(err) && a.mayLoseUndeliveredGrant() {
+		a.abandon(lease.OpDetach)
+	}
+}
+
+func (a *acquisition) mayLoseUndeliveredGrant() bool {
+	return a.wasQueued || a.command.SpecifiedFields&lease.FieldLease == 0
+}
+
+func isOutcomeUnknown(err error) bool {
+	failure, ok := errors.AsType[*replica.Error](err)
+	return ok && failure.Code == replica.CodeOutcomeUnknown
+}
+
 // abandon withdraws a request that will never report a grant. It returns the result of withdrawInBackground.
 func (a *acquisition) abandon(op lease.Op) bool {
 	c := a.withdrawalCommand(op)
-	c.GrantWithheld = op == lease.OpDetach && a.wasQueued
-	return a.service.withdrawInBackground(a, c, a.command.TTL)
+	c.GrantWithheld = op == lease.OpDetach && a.mayLoseUndeliveredGrant()
+	return a.service.withdrawInBackground(a, c)
 }
 
 // ErrRetryableCancel is a context cancellation cause. It means that the caller's connection broke, and that the caller
@@ -294,15 +312,11 @@ func (a *acquisition) withdrawalCommand(op lease.Op) lease.Command {
 // withdrawInBackground starts to cancel an acquire request, and does not wait for the result. It returns false
 // if the request is known not to have been applied, so that there is nothing to cancel. If it returns true, the
 // lock must not be reported to the caller as held.
-//
-// The withdrawal is retried for longer than the lease's TTL. If this sidecar is cut off from the cluster and
-// reconnects within that time, the lock is released right away, and other clients need not wait for the lease to
-// expire.
-func (s *Service) withdrawInBackground(a *acquisition, withdrawal lease.Command, ttl time.Duration) bool {
+func (s *Service) withdrawInBackground(a *acquisition, withdrawal lease.Command) bool {
 	if a.lastCommandID == (commandID{}) {
 		return false // nothing was applied
 	}
-	s.startWithdrawal(a.caller, commandSubmission{command: withdrawal, commandToCancel: a.lastCommandID}, ttl)
+	s.startWithdrawal(a.caller, commandSubmission{command: withdrawal, commandToCancel: a.lastCommandID})
 	return true
 }
 
@@ -311,19 +325,24 @@ func (s *Service) withdrawInBackground(a *acquisition, withdrawal lease.Command,
 func (s *Service) UndoAcquire(ctx context.Context, c lease.Command) {
 	s.addNodeIDToAttempt(&c)
 	a := s.newAcquisition(ctx, &c, 0)
-	s.startWithdrawal(a.caller, commandSubmission{command: a.withdrawalCommand(lease.OpDisconnect)}, c.TTL)
+	s.startWithdrawal(a.caller, commandSubmission{command: a.withdrawalCommand(lease.OpDisconnect)})
 }
 
-// startWithdrawal submits, in the background, a command that cancels an acquire request. It keeps retrying for
-// withdrawTimeout plus ttl, and logs a warning if it does not succeed.
-func (s *Service) startWithdrawal(caller budget.Caller, sub commandSubmission, ttl time.Duration) {
+// startWithdrawal submits, in the background, a command that cancels an acquire request. It retries until the command is
+// applied or the node closes. A timeout would not do, because leases do not expire while the cluster has no quorum.
+func (s *Service) startWithdrawal(caller budget.Caller, sub commandSubmission) {
 	ctx := budget.WithCaller(s.ctx, caller)
 	s.withdrawals.add(caller)
 	onComplete := func(TimedResult, commandID) { s.withdrawals.remove(caller) }
-	s.submitAsync(ctx, sub, withdrawTimeout+ttl, onComplete, func(ctx context.Context, first *firstAttempt) {
+	s.submitAsync(ctx, sub, unlimitedWait, onComplete, func(ctx context.Context, first *firstAttempt) {
 		defer s.withdrawals.remove(caller)
 		sub.firstAttempt = first
-		if _, _, err := s.submit(ctx, sub); err != nil {
+		_, _, err := s.submit(ctx, sub)
+		for isOutcomeUnknown(err) && s.ctx.Err() == nil { // its session has expired; a withdrawal is safe to repeat
+			sub.firstAttempt = nil
+			_, _, err = s.submit(ctx, sub)
+		}
+		if err != nil {
 			s.cfg.Log.Warn("failed to cancel an abandoned acquire request; its lease will expire", "name", sub.command.Name,
 				"err", err)
 		}

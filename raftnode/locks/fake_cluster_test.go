@@ -2,6 +2,7 @@ package locks
 
 import (
 	"context"
+	"io"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -25,6 +26,8 @@ type fakeCluster struct {
 	hasReplica bool
 
 	down           atomic.Bool            // if set, no command reaches the state machine
+	loseRequests   atomic.Bool            // like down, but the outcome is unknown to the sidecar
+	failAfter      lease.Op               // the response to this operation is lost, and down is set
 	beforeApply    func(c *lease.Command) // called before a command is applied; may be nil
 	beforeResponse func(c *lease.Command) // called between applying a command and responding; may be nil
 
@@ -79,6 +82,9 @@ func (fc *fakeCluster) propose(cluster string, c *lease.Command) (lease.Result, 
 	if fc.down.Load() {
 		return lease.Result{}, replica.ErrNotApplied
 	}
+	if fc.loseRequests.Load() {
+		return lease.Result{}, io.ErrUnexpectedEOF
+	}
 	if cluster != fc.cluster {
 		return lease.Result{Code: lease.UnknownSession}, nil
 	}
@@ -86,6 +92,10 @@ func (fc *fakeCluster) propose(cluster string, c *lease.Command) (lease.Result, 
 		fc.beforeApply(c)
 	}
 	res := fc.apply(c)
+	if c.Op == fc.failAfter {
+		fc.down.Store(true)
+		return lease.Result{}, io.ErrUnexpectedEOF
+	}
 	if fc.beforeResponse != nil {
 		fc.beforeResponse(c)
 	}

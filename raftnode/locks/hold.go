@@ -127,9 +127,10 @@ func (s *Service) openHold(ctx context.Context, c lease.Command, wait time.Durat
 		out, err = a.acquireOrWait(ctx)
 	}
 	if err != nil || out.Code != lease.OK {
-		if callerDisconnected(ctx) && s.withdrawInBackground(a, a.withdrawalCommand(lease.OpDisconnect), c.TTL) {
+		if callerDisconnected(ctx) && a.abandon(lease.OpDisconnect) {
 			return nil, TimedResult{}, errDisconnected(ctx)
 		}
+		a.detachIfFailed(err)
 		return nil, out, err
 	}
 	return s.newHold(a, &out, onChange), out, nil
@@ -464,14 +465,16 @@ const holdDetachTimeout = time.Second
 
 // CloseOptions controls how a hold is closed.
 type CloseOptions struct {
-	// Release means that the client is done with the hold, so the lock is released or the lease leaves the queue. The
-	// other fields apply only if Release is set.
+	// Release means that the client is done with the hold, so the lock is released or the lease leaves the queue.
 	//
 	// If Release is false, the sidecar is merely closing the connection. The lease then stays valid until its
 	// TTL elapses, and the client can resume the hold with the same lease.
 	Release bool
-	// GrantDelivered reports that the client was notified of the grant and may have acted on it.
+	// GrantDelivered reports that the client was notified of the grant and may have acted on it. Otherwise a lock that
+	// is not released expires within [lease.WaiterTTL], unless another request has reported it.
 	GrantDelivered bool
+	// NoWait keeps Close from waiting for the cluster. A release never waits.
+	NoWait bool
 	// CancelEarlierAcquires makes the release also cancel the client's earlier acquire requests with this lease, such as
 	// those sent through a sidecar that has crashed. Set it only if this request is known to be the client's latest.
 	// That is proven if the client's connection was still open when the request took effect.
@@ -496,28 +499,34 @@ func (h *hold) Close(opts CloseOptions) {
 	s := h.service
 	a := h.acquisition
 	if opts.Release && opts.ClientSilent {
-		s.withdrawInBackground(a, a.withdrawalCommand(lease.OpEndSilentHold), h.state.TTL)
+		s.withdrawInBackground(a, a.withdrawalCommand(lease.OpEndSilentHold))
 		return
 	}
 	if opts.Release {
 		c := a.withdrawalCommand(lease.OpDisconnect)
 		c.GrantDelivered = opts.GrantDelivered
 		c.SupersedesEarlierAttempts = opts.CancelEarlierAcquires && !s.holds.has(a.claimKey) // the client may rely on another connection
-		s.withdrawInBackground(a, c, h.state.TTL)
+		s.withdrawInBackground(a, c)
 		return
 	}
-	ctx, cancel := context.WithTimeout(budget.WithCaller(s.ctx, a.caller), holdDetachTimeout)
-	defer cancel()
 	c := a.withdrawalCommand(lease.OpDetach)
-	h.mu.Lock()
-	c.GrantWithheld = c.Kind == lease.KindLock && h.state.ClaimState == lease.ClaimWaiting
-	h.mu.Unlock()
-	if _, _, err := s.submit(ctx, commandSubmission{command: c}); err != nil {
-		s.cfg.Log.Debug("failed to tell the cluster that a hold was closed", "name", a.claimKey.Name, "err", err)
-		if c.GrantWithheld { // the claim must not keep a handoff that its client never receives
-			s.withdrawInBackground(a, c, h.state.TTL)
-		}
+	// The election cache may have reported a leadership that the hold has not.
+	c.GrantWithheld = c.Kind == lease.KindLock && !opts.GrantDelivered
+	if detached := !opts.NoWait && h.detach(c); !detached && c.GrantWithheld {
+		s.withdrawInBackground(a, c) // the claim must not keep a grant that its client never receives
 	}
+}
+
+// detach submits the hold's OpDetach command, and reports whether it was applied in time.
+func (h *hold) detach(c lease.Command) bool {
+	s := h.service
+	ctx, cancel := context.WithTimeout(budget.WithCaller(s.ctx, h.acquisition.caller), holdDetachTimeout)
+	defer cancel()
+	_, _, err := s.submit(ctx, commandSubmission{command: c})
+	if err != nil {
+		s.cfg.Log.Debug("failed to tell the cluster that a hold was closed", "name", c.Name, "err", err)
+	}
+	return err == nil
 }
 
 func (h *hold) ConfirmGrant() { h.service.renewer.confirmGrant(h.lease) }

@@ -32,12 +32,13 @@ func (s *Service) executeCommand(ctx context.Context, c lease.Command, first *fi
 		return TimedResult{}, err
 	}
 	out, id, err := s.submit(ctx, commandSubmission{command: c, firstAttempt: first})
-	if c.Op == lease.OpAcquire && callerDisconnected(ctx) { // the caller would never learn that it is a candidate
+	if c.Op == lease.OpAcquire {
 		a := s.newAcquisition(ctx, &c, 0)
 		a.lastCommandID = id
-		if s.withdrawInBackground(a, a.withdrawalCommand(lease.OpDisconnect), c.TTL) {
+		if callerDisconnected(ctx) && a.abandon(lease.OpDisconnect) { // the caller would never learn that it is a candidate
 			return TimedResult{}, errDisconnected(ctx)
 		}
+		a.detachIfFailed(err)
 	}
 	return out, err
 }
