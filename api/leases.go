@@ -6,18 +6,21 @@ type LeaseGrant struct {
 	Owner    string       `json:"owner"`
 	TTL      Milliseconds `json:"ttl_ms"`
 	ValidFor Milliseconds `json:"valid_for_ms"`
-	Claims
+	// ClaimsIndex increases whenever the lease's [Claims] change, apart from their queue positions. ValidFor covers the
+	// grants of a [Lease] that has the same index.
+	ClaimsIndex uint64 `json:"claims_index"`
 }
 
 // Lease is the state of a lease, as returned by a read. Unlike [LeaseGrant], it has no ValidFor, because reading a
 // lease does not renew it.
 type Lease struct {
-	Lease     string            `json:"lease"`
-	Explicit  bool              `json:"explicit"`
-	Owner     string            `json:"owner"`
-	TTL       Milliseconds      `json:"ttl_ms"`
-	ExpiresIn Milliseconds      `json:"expires_in_ms"`
-	Metadata  map[string]string `json:"metadata"`
+	Lease       string            `json:"lease"`
+	Explicit    bool              `json:"explicit"`
+	Owner       string            `json:"owner"`
+	TTL         Milliseconds      `json:"ttl_ms"`
+	ExpiresIn   Milliseconds      `json:"expires_in_ms"`
+	Metadata    map[string]string `json:"metadata"`
+	ClaimsIndex uint64            `json:"claims_index"` // see [LeaseGrant]
 	Claims
 }
 
@@ -43,7 +46,7 @@ type LeaseReleaseResponse struct {
 	State string `json:"state"` // always "released"
 }
 
-// Claims lists the resources that a lease holds or is waiting for. It is embedded in [Lease] and [LeaseGrant].
+// Claims lists the resources that a lease holds or is waiting for. It is embedded in [Lease] and [LeaseSummary].
 type Claims struct {
 	Locks     []HeldClaim    `json:"locks"`
 	Elections []HeldClaim    `json:"elections"`
@@ -60,7 +63,7 @@ type HeldClaim struct {
 type PendingClaim struct {
 	Kind     string `json:"kind"` // lock, election
 	Name     string `json:"name"`
-	Position int    `json:"position,omitzero"` // 1-based queue position; set only in responses to GET
+	Position int    `json:"position,omitzero"` // 1-based queue position; not set in a LeaseList
 }
 
 // ClientList lists the clients that hold or are waiting for a resource through one sidecar. It also lists the locks and

@@ -347,28 +347,3 @@ func TestBudgets_RenewalsOnManyPipelines_AreLimitedPerKey(t *testing.T) {
 		}
 	})
 }
-
-func TestBudgets_LeaseRenewalsAboveShare_WaitWithoutDelayingOthers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const renewals = 300
-		var started atomic.Int64
-		node := newFakeNode()
-		node.do = func(ctx context.Context, c lease.Command) (locks.TimedResult, error) {
-			if budget.CallerFrom(ctx) == "team" {
-				started.Add(1)
-				time.Sleep(2 * budget.ReserveTimeout)
-			}
-			return grantedResult(c), nil
-		}
-		s := newSharedSidecar(t, node, 0)
-		s.flood(renewals, greedyKey, "PUT", "/v1/leases/"+clientLeaseID)
-		if started.Load() == renewals {
-			t.Error("all renewals run at once")
-		}
-		s.wantServedAtOnce(victimKey, formRequest("PUT", "/v1/leases/"+clientLeaseID, ""))
-		time.Sleep(time.Minute)
-		if got := started.Load(); got != renewals {
-			t.Errorf("%d of %d renewals were served", got, renewals)
-		}
-	})
-}

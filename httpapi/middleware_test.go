@@ -46,18 +46,18 @@ func TestAdmit_OverRequestLimit_ShortensWait(t *testing.T) {
 	}
 }
 
-func TestAdmit_LeaseRequest_OutlivesItsClient(t *testing.T) {
+func TestReleaseLease_OutlivesItsClient(t *testing.T) {
 	client, disconnect := context.WithCancel(t.Context())
 	defer disconnect()
 	node := newFakeNode()
 	node.do = func(ctx context.Context, c lease.Command) (locks.TimedResult, error) {
 		if disconnect(); ctx.Err() != nil {
-			t.Error("the disconnect canceled the command, which frees its slot too early")
+			t.Error("the disconnect canceled the command, which keeps its result from the audit log")
 		}
 		return grantedResult(c), nil
 	}
 	h := httpapi.New(httpapi.Config{Node: node}).Handler()
-	doRequest(t, h, formRequest("PUT", "/v1/leases/"+clientLeaseID, "").WithContext(client))
+	doRequest(t, h, formRequest("DELETE", "/v1/leases/"+clientLeaseID, "").WithContext(client))
 	node.lastCommand(t)
 }
 
@@ -70,7 +70,7 @@ func TestAdmit_ThrottledRenewal_WaitsWithItsSlot(t *testing.T) {
 			go s.do(greedyKey, formRequest("PUT", "/v1/leases/"+clientLeaseID, ""))
 		}
 		synctest.Wait()
-		if s.api.BudgetUsage()["lease_requests"]["team"] == 0 {
+		if s.api.BudgetUsage()["requests"]["team"] == 0 {
 			t.Error("the throttled renewals have no slots")
 		}
 	})

@@ -56,7 +56,7 @@ func TestResponses_Commands_MatchDocumentation(t *testing.T) {
 	leading.ClaimValue = "http://x"
 	kept := lease.Result{Index: 7, Created: true, Lease: generatedLeaseID, Owner: "web-0", TTL: 15 * time.Second}
 	full := kept
-	full.Created, full.Claims = false, sampleClaims
+	full.Created, full.ClaimsIndex = false, 83
 	for _, tc := range []struct {
 		call   string
 		result lease.Result
@@ -71,8 +71,8 @@ func TestResponses_Commands_MatchDocumentation(t *testing.T) {
 		{"POST /v1/elections/boss", standing, 200, `{"name":"boss","state":"standby","lease":"sl_ABCDEFGHIJKLMNOPQRSTUVWXYZ","owner":"web-0","value":"v","token":null,"ttl_ms":15000,"valid_for_ms":14960,"position":2}`},
 		{"PUT /v1/elections/boss", standing, 200, `{"name":"boss","state":"standby","lease":"sl_ABCDEFGHIJKLMNOPQRSTUVWXYZ","owner":"web-0","value":"v","token":null,"ttl_ms":15000,"valid_for_ms":14960,"position":2}`},
 		{"DELETE /v1/elections/boss", lease.Result{Index: 7}, 200, `{"name":"boss","state":"released"}`},
-		{"POST /v1/leases", kept, 201, `{"lease":"sl_ABCDEFGHIJKLMNOPQRSTUVWXYZ","owner":"web-0","ttl_ms":15000,"valid_for_ms":14960,"locks":[],"elections":[],"waiting":[]}`},
-		{"PUT /v1/leases/" + string(generatedLeaseID), full, 200, `{"lease":"sl_ABCDEFGHIJKLMNOPQRSTUVWXYZ","owner":"web-0","ttl_ms":15000,"valid_for_ms":14960,"locks":[{"name":"a","token":1}],"elections":[{"name":"b","token":2}],"waiting":[{"kind":"lock","name":"c","position":3},{"kind":"election","name":"d","position":1}]}`},
+		{"POST /v1/leases", kept, 201, `{"lease":"sl_ABCDEFGHIJKLMNOPQRSTUVWXYZ","owner":"web-0","ttl_ms":15000,"valid_for_ms":14960,"claims_index":0}`},
+		{"PUT /v1/leases/" + string(generatedLeaseID), full, 200, `{"lease":"sl_ABCDEFGHIJKLMNOPQRSTUVWXYZ","owner":"web-0","ttl_ms":15000,"valid_for_ms":14960,"claims_index":83}`},
 		{"DELETE /v1/leases/" + string(generatedLeaseID), lease.Result{Index: 7}, 200, `{"lease":"sl_ABCDEFGHIJKLMNOPQRSTUVWXYZ","state":"released"}`},
 	} {
 		method, target, _ := strings.Cut(tc.call, " ")
@@ -130,8 +130,8 @@ func TestResponses_Queries_MatchDocumentation(t *testing.T) {
 		{"/v1/elections/boss", lease.QueryResult{Resource: election}, `{"name":"boss","leader":` + l + `,"standbys":[{"owner":"web-2","value":"http://y","waited_ms":1200,"metadata":{},"via_node":"n3"}],"index":913}`},
 		{"/v1/elections/boss", lease.QueryResult{Resource: &lease.ResourceInfo{Name: "boss"}}, `{"name":"boss","leader":null,"standbys":[],"index":0}`},
 		{"/v1/elections", lease.QueryResult{Resources: []lease.ResourceInfo{*election}}, `{"elections":[{"name":"boss","leader":` + l + `,"standby_count":1,"index":913}],"next":null}`},
-		{"/v1/leases/" + string(generatedLeaseID), lease.QueryResult{Lease: &lease.Result{ExplicitLease: true, Owner: "web-0", TTL: 15 * time.Second, RemainingTTL: 9 * time.Second, Metadata: pairs, Claims: sampleClaims}},
-			`{"lease":"sl_ABCDEFGHIJKLMNOPQRSTUVWXYZ","explicit":true,"owner":"web-0","ttl_ms":15000,"expires_in_ms":9000,"metadata":{"build":"7\"é"},"locks":[{"name":"a","token":1}],"elections":[{"name":"b","token":2}],"waiting":[{"kind":"lock","name":"c","position":3},{"kind":"election","name":"d","position":1}]}`},
+		{"/v1/leases/" + string(generatedLeaseID), lease.QueryResult{Lease: &lease.Result{ExplicitLease: true, Owner: "web-0", TTL: 15 * time.Second, RemainingTTL: 9 * time.Second, Metadata: pairs, ClaimsIndex: 83, Claims: sampleClaims}},
+			`{"lease":"sl_ABCDEFGHIJKLMNOPQRSTUVWXYZ","explicit":true,"owner":"web-0","ttl_ms":15000,"expires_in_ms":9000,"metadata":{"build":"7\"é"},"claims_index":83,"locks":[{"name":"a","token":1}],"elections":[{"name":"b","token":2}],"waiting":[{"kind":"lock","name":"c","position":3},{"kind":"election","name":"d","position":1}]}`},
 	} {
 		node := newFakeNode()
 		node.query = func(context.Context, lease.Query, locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {

@@ -86,13 +86,19 @@ func (c *codec) result(r *Result) {
 		c.extensionFields()
 	})
 	restored := r.ValueOutcome != RestoreAbsent || r.RoundsOutcome != RestoreAbsent
-	has := c.extensionFields(restored, len(r.ReleasedClaims) > 0)
+	has := c.extensionFields(restored, len(r.ReleasedClaims) > 0, r.ClaimsIndex != 0, len(r.LeaderTokens) > 0)
 	if has&1 != 0 {
 		codecByte(c, &r.ValueOutcome)
 		codecByte(c, &r.RoundsOutcome)
 	}
 	if has&2 != 0 {
 		c.claimList(&r.ReleasedClaims)
+	}
+	if has&4 != 0 {
+		codecUvarint(c, &r.ClaimsIndex)
+	}
+	if has&8 != 0 {
+		codecList(c, &r.LeaderTokens, func(t *Token) { codecUvarint(c, t) })
 	}
 }
 

@@ -176,26 +176,6 @@ func TestQuery_TokenAmongManyHolders_ReadsFewClaims(t *testing.T) {
 	}
 }
 
-// Computing a queue position is expensive, and a client can repeatedly renew a lease that waits for [MaxClaimsPerLease]
-// resources.
-func TestRenew_LeaseWaitsForMany_SearchesNoQueue(t *testing.T) {
-	r := newFixture(t)
-	r.do(create("s", longTTL))
-	for i := range MaxClaimsPerLease {
-		name := fmt.Sprint("n", i)
-		r.doBatch(acquire(name, name, longTTL), acquire(name, "s", wait, longTTL))
-	}
-	renewed := r.do(onLease(OpRenewLease, "s"))
-	for _, p := range renewed.Claims {
-		if p.State != ClaimWaiting || p.QueuePosition != 0 {
-			t.Fatalf("%+v", p)
-		}
-	}
-	if len(renewed.Claims) != MaxClaimsPerLease {
-		t.Errorf("%d places", len(renewed.Claims))
-	}
-}
-
 // A standby's claim can carry 5 KB of metadata and value.
 func TestRenew_StandbyInManyElections_ReadsFewBytes(t *testing.T) {
 	r := newFixture(t)

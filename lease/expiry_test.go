@@ -148,7 +148,7 @@ func TestQueue_ExplicitLeaseFailover_KeepsWaiter(t *testing.T) {
 		r.wantQueued(r.do(acquire("db", "next", wait, ttl(time.Hour))), 2)
 		if freed == 0 {
 			r.do(release("db", "holder"))
-			if got := r.do(onLease(OpRenewLease, "s")).Claims; got[0].State != ClaimWaiting || got[0].Token != 0 {
+			if got := r.renewAndRead("s"); got[0].State != ClaimWaiting || got[0].Token != 0 {
 				t.Errorf("a grant that may end soon is reported as %+v", got)
 			}
 		}
@@ -166,7 +166,7 @@ func TestQueue_ExplicitLeaseFailover_KeepsWaiter(t *testing.T) {
 			r.do(keepAliveWaiter("db", "s"))
 		}
 		r.wantHolders("db", "s")
-		if got := r.do(onLease(OpRenewLease, "s")).Claims; got[0].State != ClaimHolding {
+		if got := r.renewAndRead("s"); got[0].State != ClaimHolding {
 			t.Errorf("the lock is reported as %+v", got)
 		}
 	}

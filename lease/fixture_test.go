@@ -287,3 +287,9 @@ func metadata(pairs ...MetadataPair) option {
 func priority(n uint32) option {
 	return func(c *Command) { c.Priority = n; c.SpecifiedFields |= FieldPriority }
 }
+
+// renewAndRead renews a lease, and returns the claims that a read lists afterward.
+func (f *fixture) renewAndRead(name string) []Claim {
+	f.do(onLease(OpRenewLease, name))
+	return f.s.Query(Query{Type: QueryLease, Lease: id(name)}).Lease.Claims
+}

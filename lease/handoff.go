@@ -20,6 +20,7 @@ type Handoff struct {
 func (s *admissionController) grantToLockWaiter(claims []claim) {
 	cl := &claims[0]
 	r, _ := s.leases.Get(cl.lease)
+	s.advanceClaimsIndex(&r)
 	if !s.canHandOff(&r, cl) {
 		s.grant(claims)
 		return

@@ -209,6 +209,19 @@ func (mr *modelRunner) fatalf(format string, args ...any) {
 	mr.t.Fatalf(format, args...)
 }
 
+// compareListedClaims checks the claims that a read of the lease lists, and that their index increases when they change.
+func (mr *modelRunner) compareListedClaims(l *modelLease) {
+	r, _ := mr.s.leases.Get(l.id)
+	got := mr.s.claimsOf(&r)
+	if want := mr.twin.listClaims(l); !slices.Equal(got, want) {
+		mr.fatalf("lease %s: got the claims %+v, model has %+v", l.id, got, want)
+	}
+	if last := l.lastRead; r.claimsIndex < last.ClaimsIndex || r.claimsIndex == last.ClaimsIndex && !slices.Equal(got, last.Claims) {
+		mr.fatalf("lease %s: %+v at index %d follows %+v at index %d", l.id, got, r.claimsIndex, last.Claims, last.ClaimsIndex)
+	}
+	l.lastRead = Result{Claims: got, ClaimsIndex: r.claimsIndex}
+}
+
 // compareState compares the contents of the state with those of the model.
 func (mr *modelRunner) compareState() {
 	s, w := mr.s, mr.twin
@@ -221,6 +234,7 @@ func (mr *modelRunner) compareState() {
 		if r, ok := s.leases.Get(l.id); !ok || r.deadline != l.deadline || r.explicit != l.explicit {
 			mr.fatalf("lease %s: got %+v, model has %+v", l.id, r, l)
 		}
+		mr.compareListedClaims(l)
 	}
 	for _, k := range allNames {
 		n := s.resource(k)
@@ -575,8 +589,8 @@ func diffResults(got, want *Result) string {
 		return "kept"
 	case got.RemainingTTL != want.RemainingTTL || got.MaxTimeUntilFree != want.MaxTimeUntilFree:
 		return "remaining"
-	case !slices.Equal(got.Claims, want.Claims):
-		return "places"
+	case !slices.Equal(got.LeaderTokens, want.LeaderTokens):
+		return "leader tokens"
 	}
 	return ""
 }

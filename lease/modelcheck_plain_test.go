@@ -20,7 +20,8 @@ import (
 //
 //   - A waits for one request at a time. It may give up on the request before or after that is applied. One abandoned
 //     request may be applied at any later time, and so may the sidecar's withdrawal of an abandoned or failed acquire.
-//   - A does not watch its locks, and does not notice if a name is missing from a response.
+//   - A does not watch its locks, and does not notice if a name is missing from a response. It learns of a grant
+//     from the response that names it or, as a standby does, from a read with the claims index of a renewal.
 //   - The requests of B and of the administrator take effect immediately.
 //   - The clock advances in steps of WaiterTTL. Tombstones may expire at any time, because a TTL can exceed theirs.
 func TestPlainClient_EveryOrder_HasOneHolder(t *testing.T) {
@@ -64,6 +65,8 @@ type plainResponse struct {
 	validFor ticks
 	reported [2]bool  // the resources that it mentions
 	tokens   [2]Token // 0 while waiting
+
+	indexIsCurrent bool // it has a claims index, and the lease still has the same one
 }
 
 // plainWorld is one state of the search.
@@ -75,6 +78,8 @@ type plainWorld struct {
 	released [2]Token // the last token for which A has sent a release
 	acquires uint8
 	retired  bool // A's deadline has passed, it has received LeaseEnded, or it has sent its release
+
+	indexIsCurrent bool // a read would return the claims index of a renewal that A has received
 
 	awaited   plainRequest // applied, but its response has not arrived
 	response  plainResponse
@@ -96,8 +101,18 @@ type plainTransition struct {
 }
 
 type plainOutcome struct {
-	to       clusterID
-	response plainResponse
+	to           clusterID
+	response     plainResponse
+	indexChanged bool // of A's lease
+}
+
+// after returns the state that follows a transition of the cluster.
+func (w plainWorld) after(outcome plainOutcome) plainWorld {
+	w.cluster = outcome.to
+	if outcome.indexChanged {
+		w.indexIsCurrent, w.response.indexIsCurrent = false, false
+	}
+	return w
 }
 
 // plainHolder is the claim that blocks a resource, or the zero value.
@@ -113,6 +128,7 @@ type plainSearch struct {
 
 	graph       *clusterGraph    // stores the snapshots
 	holders     [][2]plainHolder // by clusterID and resource
+	reads       []plainResponse  // by clusterID, the grants that a read of A's lease lists
 	transitions map[plainTransition]plainOutcome
 }
 
@@ -183,6 +199,11 @@ func (s *plainSearch) clientSteps(w plainWorld, visit func(string, plainRequest,
 		}
 		return
 	}
+	if w.indexIsCurrent {
+		read := w
+		read.response = s.reads[w.cluster]
+		visit("A reads its lease", plainRequest{}, read.receive())
+	}
 	for _, r := range s.allowedRequests(&w) {
 		sent := w
 		switch {
@@ -198,7 +219,8 @@ func (s *plainSearch) clientSteps(w plainWorld, visit func(string, plainRequest,
 		visit("A gives up on a delayed", r, delayed)
 
 		outcome := s.apply(w.cluster, r)
-		sent.cluster, sent.awaited, sent.response = outcome.to, r, outcome.response
+		sent = sent.after(outcome)
+		sent.awaited, sent.response = r, outcome.response
 		visit("A completes its", r, sent.receive())
 		visit("the cluster applies A's", r, sent)
 	}
@@ -232,6 +254,7 @@ func (w plainWorld) receive() plainWorld {
 	switch w.response.code {
 	case OK:
 		w.validFor = max(w.validFor, w.response.validFor)
+		w.indexIsCurrent = w.indexIsCurrent || w.response.indexIsCurrent
 		for i, token := range w.response.tokens {
 			if w.response.reported[i] && !w.retired && (token == 0 || token != w.released[i]) { // a changed token replaces the earlier grant
 				w.grants[i] = token
@@ -249,8 +272,7 @@ func (w plainWorld) receive() plainWorld {
 // otherSteps visits the states that follow from a step of the clock, the network, B or the administrator.
 func (s *plainSearch) otherSteps(w plainWorld, visit func(string, plainRequest, plainWorld)) {
 	apply := func(step string, r plainRequest, w plainWorld) {
-		w.cluster = s.apply(w.cluster, r).to
-		visit(step, r, w)
+		visit(step, r, w.after(s.apply(w.cluster, r)))
 	}
 	later := w
 	later.validFor = max(w.validFor, 1) - 1
@@ -303,11 +325,13 @@ func (s *plainSearch) apply(from clusterID, r plainRequest) plainOutcome {
 	for _, session := range state.sessions.Scan { // the sidecar is always active enough for a handoff
 		session.lastUsed = entry.Now
 	}
+	indexBefore := readLeaseOfA(state).ClaimsIndex
 	results, events := state.Apply(state.appliedIndex+1, 1, entry)
 	for _, e := range events {
 		s.graph.reached[eventOutcome(e.Type)] = true
 	}
 	outcome.to = s.intern(state)
+	outcome.indexChanged = readLeaseOfA(state).ClaimsIndex != indexBefore
 	if r.op != 0 {
 		outcome.response = s.summarize(r, &results[0])
 	}
@@ -345,7 +369,16 @@ func (s *plainSearch) summarize(r plainRequest, result *Result) plainResponse {
 			response.reported[i], response.tokens[i] = true, result.Token
 		}
 	}
-	for _, cl := range result.Claims {
+	response.indexIsCurrent = result.ClaimsIndex != 0
+	return response
+}
+
+func readLeaseOfA(state *State) *Result {
+	return state.Query(Query{Type: QueryLease, Lease: id("A")}).Lease
+}
+
+func (s *plainSearch) summarizeRead(state *State) (response plainResponse) {
+	for _, cl := range readLeaseOfA(state).Claims {
 		if i := slices.Index(s.resources, resourceKey{cl.Kind, cl.Name}); cl.Token != 0 {
 			response.reported[i], response.tokens[i] = true, cl.Token
 		}
@@ -370,6 +403,7 @@ func (s *plainSearch) intern(state *State) clusterID {
 		g.ids[form] = clusterID(len(g.states))
 		g.states = append(g.states, clusterState{snapshot: snapshotBytes(g.t, state.Snapshot())})
 		s.holders = append(s.holders, holders)
+		s.reads = append(s.reads, s.summarizeRead(state))
 	}
 	return g.ids[form]
 }
@@ -380,7 +414,7 @@ func (s *plainSearch) formatTrace(nodes []plainNode) string {
 	for i := len(nodes) - 1; i != 0; i = nodes[i].parent {
 		r := nodes[i].request
 		step := nodes[i].step + " " + plainOpNames[r.op]
-		if r.op != 0 && !r.op.ListsLeaseClaims() {
+		if !slices.Contains([]Op{0, OpCreateLease, OpRenewLease, OpRevokeLease}, r.op) {
 			step += " of " + s.resources[r.resource].name
 		}
 		steps = append(steps, step)

@@ -175,7 +175,7 @@ func (ec *exclusionChecker) observe(c *Command, got *Result) {
 			ec.held[grantKey{c.Lease, name}] = observedGrant{got.Token, ec.s.clock.Add(got.RemainingTTL), got.HolderLimit}
 		}
 	case got.Code == OK && c.Op == OpRenewLease:
-		for _, p := range got.Claims {
+		for _, p := range ec.s.Query(Query{Type: QueryLease, Lease: c.Lease}).Lease.Claims {
 			if k := (grantKey{c.Lease, p.Name}); p.State == ClaimHolding && ec.held[k].token > 0 {
 				limit := ec.held[k].limit
 				if p.Token != ec.held[k].token { // a new grant, which may have another limit

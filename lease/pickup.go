@@ -19,10 +19,9 @@ package lease
 //     results of OpResume.
 
 // limitPickup cuts the lease of a standby that has just been granted the leadership.
-func (s *stateWriter) limitPickup(cl *claim) {
-	r, _ := s.leases.Get(cl.lease)
+func (s *stateWriter) limitPickup(r *leaseRecord) {
 	if until := max(s.clock.Add(WaiterTTL), r.protectedDeadline()); until < r.deadline {
-		s.moveDeadline(&r, until)
+		s.moveDeadline(r, until)
 	}
 }
 

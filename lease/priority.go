@@ -41,7 +41,9 @@ func (s *admissionController) electStandby(head claim) {
 		s.claims.Set(oldest.id, oldest)
 	}
 	s.grant([]claim{winner})
-	s.limitPickup(&winner)
+	r, _ := s.leases.Get(winner.lease)
+	s.advanceClaimsIndex(&r)
+	s.limitPickup(&r)
 }
 
 // recordTermEnd is called when the grant of a leader ends. If the term was stable, it resets the count of pass-overs in

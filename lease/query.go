@@ -13,7 +13,7 @@ type QueryType uint8
 const (
 	QueryResource      QueryType = 1 // returns one resource in Resource
 	QueryList          QueryType = 2 // returns a page of resources, sorted by name, in Resources
-	QueryLease         QueryType = 3 // returns one lease in Lease
+	QueryLease         QueryType = 3 // returns one lease in Lease; if Kind is set, only with its claim on Name
 	QueryHistory       QueryType = 4 // returns one resource, and its events in History and AbnormalEvents
 	QueryClaimsViaNode QueryType = 5 // counts the claims made through the node called Name
 	QueryBarrier       QueryType = 6 // returns no data; used to confirm that the Raft leader has a quorum
@@ -209,9 +209,8 @@ func (s *stateReader) leaseResult(r *leaseRecord) Result {
 		Owner:         r.owner,
 		TTL:           r.ttl,
 		RemainingTTL:  max(0, r.deadline.Sub(s.clock)),
-		Metadata:      r.metadata,
 		ExplicitLease: r.explicit,
-		Claims:        s.claimsOf(r),
+		ClaimsIndex:   r.claimsIndex,
 	}
 }
 
@@ -350,15 +349,28 @@ func (s *stateReader) queryLease(q Query, out *QueryResult) {
 	result := s.leaseEndedResult(&r.endInfo)
 	if alive {
 		result = s.leaseResult(&r)
-		for i := range result.Claims {
-			if result.Claims[i].State == ClaimWaiting {
-				cl := s.claimHeader(r.claims.at(i))
-				result.Claims[i].QueuePosition = s.queuePosition(&cl)
-			}
-		}
+		result.Metadata = r.metadata
+		result.Claims = s.queryClaims(&q, &r)
 	}
 	out.Code = result.Code
 	out.Lease = &result
+}
+
+func (s *stateReader) queryClaims(q *Query, r *leaseRecord) (list []Claim) {
+	if q.Kind != 0 && q.Name == "" {
+		return nil
+	}
+	for i, item := range s.claimsOf(r) {
+		if q.Kind != 0 && (item.Kind != q.Kind || item.Name != q.Name) {
+			continue
+		}
+		if item.State == ClaimWaiting {
+			cl := s.claimHeader(r.claims.at(i))
+			item.QueuePosition = s.queuePosition(&cl)
+		}
+		list = append(list, item)
+	}
+	return list
 }
 
 func (s *stateReader) resourceInfo(k resourceKey, res *resource, limit int, withData bool) ResourceInfo {

@@ -151,9 +151,8 @@ func TestRevokeLease_ReleasesAllClaims(t *testing.T) {
 	r.do(acquire("b", "s", wait))
 	r.do(campaign("e", "s"))
 	r.do(acquire("a", "next", wait))
-	got := r.do(onLease(OpRenewLease, "s"))
-	if len(got.Claims) != 3 || got.Claims[1].State != ClaimWaiting || got.Claims[2].Kind != KindElection {
-		t.Fatalf("places %+v", got.Claims)
+	if got := r.renewAndRead("s"); len(got) != 3 || got[1].State != ClaimWaiting || got[2].Kind != KindElection {
+		t.Fatalf("claims %+v", got)
 	}
 	if a := r.s.Query(Query{Type: QueryLease, Lease: id("s")}); a.Lease.Claims[1].QueuePosition != 1 {
 		t.Fatalf("places %+v", a.Lease.Claims)

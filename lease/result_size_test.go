@@ -51,15 +51,11 @@ func TestSession_LargeResults_AreBounded(t *testing.T) {
 
 func TestSession_LargeResultsOfManyNodes_AreBoundedTogether(t *testing.T) {
 	r := newFixture(t)
-	r.want(r.do(Command{Op: OpCreateLease, Lease: id("a"), Owner: "a", TTL: time.Hour}), OK)
-	for i := range MaxClaimsPerLease {
-		c := acquire(fmt.Sprintf("%0*d", MaxNameLen, i), "a", ttl(time.Hour))
-		r.wantHeld(r.applyUnchecked(r.assignID(c))[0])
-	}
-	renew := Command{Op: OpRenewLease, Lease: id("a")}
+	r.wantHeld(r.do(acquire("large", "a", metadata(MetadataPair{"k", strings.Repeat("x", MaxMetadataBytes-1)}))))
+	renew := Command{Op: OpRenew, Kind: KindLock, Name: "large", Lease: id("a")}
 	cachedBytes := 0
 	for _, session := range []SessionID{r.openSession("n2"), r.openSession("n3"), r.openSession("n4")} {
-		for seq := range uint64(192) {
+		for seq := range uint64(12 << 20 / MaxMetadataBytes) {
 			renew.CommandID = CommandID{Session: session, Seq: seq + 1}
 			r.want(r.applyUnchecked(renew)[0], OK)
 		}
@@ -100,24 +96,33 @@ func TestQuery_MaxBytes_ReturnsWholeResultOrOnlyItsIndex(t *testing.T) {
 	}
 }
 
-func TestMaxLeaseResultBytes_LargestLease_CoversResults(t *testing.T) {
-	r := newFixture(t)
-	check := func(c Command) {
-		bound := r.s.MaxLeaseResultBytes(c.Lease)
-		result := r.do(c)
-		r.want(result, OK)
-		if size := len(AppendMessage(nil, &result)); size > bound || size < bound/2 || !c.Op.ListsLeaseClaims() {
-			t.Errorf("operation %v: result has %d bytes, and its bound is %d", c.Op, size, bound)
+func TestRenewLease_LargestLease_HasSmallResult(t *testing.T) {
+	for kind, limit := range map[ResourceKind]int{KindLock: 100, KindElection: SmallResultBytes / 2} {
+		r := newFixture(t)
+		creation := create("a", metadata(MetadataPair{"k", strings.Repeat("x", MaxMetadataBytes-1)}))
+		r.want(r.do(creation), OK)
+		for i := range MaxClaimsPerLease {
+			c := acquire(fmt.Sprintf("%0*d", MaxNameLen, i), "a")
+			c.Kind, c.Wait = kind, true
+			r.wantHeld(r.applyUnchecked(r.assignID(c))[0])
+		}
+		for _, c := range []Command{onLease(OpRenewLease, "a"), creation} {
+			result := r.do(c)
+			r.want(result, OK)
+			if size := len(AppendMessage(nil, &result)); size > limit {
+				t.Errorf("kind %v, operation %v: result has %d bytes, want at most %d", kind, c.Op, size, limit)
+			}
 		}
 	}
-	create := Command{Op: OpCreateLease, Lease: id("a"), Owner: "a", TTL: time.Hour,
-		Metadata: []MetadataPair{{"k", strings.Repeat("x", MaxMetadataBytes-1)}}}
-	check(create)
-	for i := range MaxClaimsPerLease {
-		c := acquire(fmt.Sprintf("%0*d", MaxNameLen, i), "a", ttl(time.Hour))
-		r.wantHeld(r.applyUnchecked(r.assignID(c))[0])
+}
+
+func TestQueryLease_WithKind_ListsOnlyNamedClaim(t *testing.T) {
+	r := newFixture(t)
+	r.doBatch(create("s"), acquire("a", "s"), acquire("b", "s"), campaign("b", "s"))
+	for name, want := range map[string]int{"": 0, "b": 1, "c": 0} {
+		got := r.s.Query(Query{Type: QueryLease, Lease: id("s"), Kind: KindLock, Name: name}).Lease.Claims
+		if len(got) != want || want > 0 && got[0].Name != name {
+			t.Errorf("name %q: got %+v", name, got)
+		}
 	}
-	check(create)
-	check(Command{Op: OpRenewLease, Lease: id("a")})
-	check(Command{Op: OpRevokeLease, Lease: id("a")})
 }

@@ -265,16 +265,6 @@ func describeResult(r *Result) string {
 		return fmt.Sprintf("holds: token %d, %v left%s", r.Token, r.RemainingTTL, describeCreated(r))
 	case r.State == ClaimWaiting:
 		return fmt.Sprintf("waits: position %d, %v left", r.QueuePosition, r.RemainingTTL)
-	case len(r.Claims) > 0:
-		var list []string
-		for _, p := range r.Claims {
-			if p.State == ClaimHolding {
-				list = append(list, fmt.Sprintf("holds %s with %d", p.Name, p.Token))
-			} else {
-				list = append(list, fmt.Sprintf("waits for %s at %d", p.Name, p.QueuePosition))
-			}
-		}
-		return fmt.Sprintf("lease: %v left, %s", r.RemainingTTL, strings.Join(list, ", "))
 	case r.RemainingTTL > 0 && r.Token == 0:
 		return fmt.Sprintf("lease: %v left%s", r.RemainingTTL, describeCreated(r))
 	case r.Token != 0:

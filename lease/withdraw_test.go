@@ -237,7 +237,7 @@ func TestDisconnect_LeaseRenewalListedLock_KeepsIt(t *testing.T) {
 	r := newFixture(t)
 	r.want(r.do(Command{Op: OpCreateLease, Lease: id("a"), Owner: "a", TTL: time.Hour}), OK)
 	r.wantHeld(r.do(acquire("db", "a", attempt(1))))
-	places := r.do(onLease(OpRenewLease, "a")).Claims
+	places := r.renewAndRead("a")
 	r.do(disconnect("db", "a", 1))
 	if got := r.do(acquire("db", "b")); got.Code != LockHeld {
 		t.Errorf("a got %+v, but b was granted the lock with token %d", places, got.Token)

@@ -113,7 +113,7 @@ func TestProxy_ServesExplicitLeases(t *testing.T) {
 		for range 5 { // the caller renews the lease, even while it waits
 			tc.sleep(4 * time.Second)
 			if out := tc.mustSubmit(proxy, lease.Command{Op: lease.OpRenewLease, Lease: id}); out.Code != lease.OK ||
-				len(out.Claims) != 3 {
+				out.ClaimsIndex == 0 {
 				t.Fatalf("%+v", out)
 			}
 		}

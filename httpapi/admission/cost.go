@@ -10,10 +10,6 @@ const (
 	// CostEssential is a renewal, a release, a probe or an administrator's remedy. It is never rejected, so that overload
 	// does not cost clients their locks.
 	CostEssential
-	// CostLeaseCreation and CostLeaseUpdate are like the two above, but their results can list hundreds of names, so
-	// only a limited number run at a time.
-	CostLeaseCreation
-	CostLeaseUpdate
 	// CostLockMonitor is a read whose rejection a Consul client may take as the loss of its lock, so it is served
 	// without a slot. Unlike an essential request, it must not wait indefinitely, or its client would miss a real loss.
 	CostLockMonitor
@@ -30,7 +26,7 @@ const (
 )
 
 // IsEssential reports whether a request must be served even if its caller exceeds its share.
-func (c Cost) IsEssential() bool { return c == CostEssential || c == CostLeaseUpdate }
+func (c Cost) IsEssential() bool { return c == CostEssential }
 
 // MayKeepLock reports whether a client may need the request to keep a lock.
 func (c Cost) MayKeepLock() bool {

@@ -14,9 +14,6 @@ const (
 	MaxPipelineWaitingRequests = 2048
 	// MaxPipelineHolds is the maximum number of locks held across all pipelines.
 	MaxPipelineHolds = 16384
-	// maxLeaseRequests is the maximum number of explicit leases that are being created, renewed or released.
-	// Further requests wait. Their results, of up to 70 KiB each, must fit in lease.MaxSessionResultBytes.
-	maxLeaseRequests = 192
 	// maxScrapes is the maximum number of requests for which metrics are being rendered.
 	maxScrapes = 8
 	// maxYielding is the maximum number of connections that have yielded the processor and are ready to continue.

@@ -33,7 +33,6 @@ type Ticket struct {
 	streamSlot   *budget.Reservation
 	watchSlot    *budget.Reservation
 	headerMemory *budget.Reservation
-	leaseSlot    *budget.Reservation // held until the response is encoded
 }
 
 // NewTicket returns the ticket for one request. It reserves nothing yet.
@@ -84,21 +83,10 @@ func (t *Ticket) Admit(ctx context.Context, needsSlot bool, holdsLock func() boo
 		if t.watchSlot, p = t.TakeSlot(b.Watches); p == nil {
 			t.streamSlot, p = t.TakeSlot(b.streams)
 		}
-	case c == CostLeaseCreation, c == CostLeaseUpdate:
-		return t.admitLeaseRequest(ctx)
 	case c == CostReport:
 		t.Memory, p = t.Reserve(ctx, b.Reads, MediumReadBytes)
 	case c == CostLargeReport:
 		t.Memory, p = t.Reserve(ctx, b.Reads, LargeReadBytes)
-	}
-	return p
-}
-
-// admitLeaseRequest waits for a slot for a request that lists the claims of a lease.
-func (t *Ticket) admitLeaseRequest(ctx context.Context) (p *apierr.Problem) {
-	t.leaseSlot, p = t.Reserve(ctx, t.controller.leaseRequests, 1)
-	if ctx.Err() != nil {
-		return &apierr.Problem{Code: apierr.CodeClientGone}
 	}
 	return p
 }
@@ -146,10 +134,6 @@ func (t *Ticket) LimitWait(wait time.Duration) time.Duration {
 	}
 	return wait
 }
-
-// MustOutliveClient reports whether the request must continue if its client disconnects. The result of a forwarded lease
-// command arrives anyway, so a disconnect must not free its slot.
-func (t *Ticket) MustOutliveClient() bool { return t.leaseSlot != nil }
 
 // TakeWatch takes the slot for a blocking query without waiting. The caller must release it.
 func (t *Ticket) TakeWatch() (*budget.Reservation, *apierr.Problem) {
@@ -211,12 +195,6 @@ func (t *Ticket) AllowEviction(r *budget.Reservation, abort func()) {
 	})
 }
 
-// StartResponse releases what a client that reads its response slowly must not keep.
-func (t *Ticket) StartResponse() {
-	t.leaseSlot.Release()
-	t.BodyMemory.Release()
-}
-
 // ChargeResponse counts a large response or frame of size bytes against ResponseBudgetBytes, which may disconnect the
 // slowest clients. It returns nil for a small one. The result replaces t.Memory. The caller must pass it to
 // [Ticket.AllowEviction], and release it after the write.
@@ -242,6 +220,5 @@ func (t *Ticket) Release() {
 	t.streamSlot.Release()
 	t.watchSlot.Release()
 	t.headerMemory.Release()
-	t.leaseSlot.Release()
 	t.BodyMemory.Release()
 }

@@ -81,7 +81,7 @@ func TestDo_RenewalResponseDelayed_Retries(t *testing.T) {
 				}
 			}
 			if out := do(renewal); out.Code != lease.LeaseEnded {
-				t.Errorf("explicit %v: %q, renewed for %v, with %+v", explicit, out.Code, out.ValidFor, out.Claims)
+				t.Errorf("explicit %v: %q, renewed for %v", explicit, out.Code, out.ValidFor)
 			}
 		})
 	}

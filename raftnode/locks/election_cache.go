@@ -234,25 +234,55 @@ func (ec *ElectionCache) beginResign(c *lease.Command, now func() time.Duration)
 	}
 }
 
-// updateFromResult updates the cache from the result of a command. It calls onLeading for each leadership that the result
-// reports.
-func (ec *ElectionCache) updateFromResult(c *lease.Command, out *TimedResult, now func() time.Duration,
-	onLeading func(candidate, lease.Token)) {
+// updateElectionCache updates the cache from the result of a command.
+func (s *Service) updateElectionCache(ctx context.Context, c *lease.Command, out *TimedResult) {
+	record := func(name string, token lease.Token) {
+		s.cfg.ElectionCache.recordLeadership(name, c.Lease, token, out.sentAt, out.safeDeadline)
+		s.watchElectionLeadership(budget.CallerFrom(ctx), candidate{name, c.Lease}, token)
+	}
 	switch {
-	case c.Op == lease.OpRenewLease && out.Code == lease.OK:
-		for i := range out.Claims {
-			if p := &out.Claims[i]; p.Kind == lease.KindElection && p.State == lease.ClaimHolding {
-				ec.recordLeadership(p.Name, c.Lease, p.Token, out.sentAt, out.safeDeadline)
-				onLeading(candidate{p.Name, c.Lease}, p.Token)
+	case len(out.LeaderTokens) > 0:
+		names := s.lookupElectionNames(ctx, out)
+		for _, token := range out.LeaderTokens {
+			if name, known := names[token]; known {
+				record(name, token)
 			}
 		}
+		out.ValidFor = s.timeUntilDeadline(out.safeDeadline)
 	case c.Kind != lease.KindElection || c.Op != lease.OpAcquire && c.Op != lease.OpRenew:
 	case out.Code == lease.OK && out.State == lease.ClaimHolding:
-		ec.recordLeadership(c.Name, c.Lease, out.Token, out.sentAt, out.safeDeadline)
-		onLeading(candidate{c.Name, c.Lease}, out.Token)
+		record(c.Name, out.Token)
 	case out.Code == lease.LeaseEnded || out.Code == lease.NotHolder:
-		ec.invalidate(c.Name, c.Lease, now())
+		s.cfg.ElectionCache.invalidate(c.Name, c.Lease, s.cfg.BootTime())
 	}
+}
+
+// lookupElectionNames returns the names that belong to the tokens of a lease renewal. It reads the lease only if one of them
+// is new to this sidecar. That read must not put the renewal at risk, so if it is slow, the name is left to the next one.
+func (s *Service) lookupElectionNames(ctx context.Context, renewal *TimedResult) map[lease.Token]string {
+	names := s.cfg.ElectionCache.namesByToken(renewal.Lease)
+	if !slices.ContainsFunc(renewal.LeaderTokens, func(token lease.Token) bool { return names[token] == "" }) {
+		return names
+	}
+	ctx, cancel := context.WithTimeout(ctx, renewal.ValidFor/10)
+	defer cancel()
+	if result, _, err := s.Query(ctx, lease.Query{Type: lease.QueryLease, Lease: renewal.Lease}, Linearizable); err == nil {
+		for _, cl := range result.Lease.Claims {
+			names[cl.Token] = cl.Name
+		}
+	}
+	return names
+}
+
+// namesByToken returns the elections that a lease is known to lead.
+func (ec *ElectionCache) namesByToken(id lease.ID) map[lease.Token]string {
+	ec.mu.Lock()
+	defer ec.mu.Unlock()
+	names := map[lease.Token]string{}
+	for _, c := range ec.byLease[id] {
+		names[ec.leaderships[c].token] = c.election
+	}
+	return names
 }
 
 // OnApply is called with the events that the local replica has applied. It invalidates the leaderships that

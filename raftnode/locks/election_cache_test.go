@@ -239,3 +239,23 @@ func TestElectionCache_Requests_DoNotScanAllLeaderships(t *testing.T) {
 		t.Error("a request scanned all leaderships")
 	}
 }
+
+func TestIsLeader_StandbyOnlyRenewsItsLease_ReadsNameOnce(t *testing.T) {
+	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
+		leader, standby := acquireCmd(lease.KindElection, "e", "leader"), acquireCmd(lease.KindElection, "e", "standby")
+		standby.Wait = true
+		for _, c := range []lease.Command{leader, standby, releaseCmd(leader)} {
+			g.applyFromOtherSidecar(c)
+		}
+		for range 3 {
+			out, err := s.Do(t.Context(), lease.Command{Op: lease.OpRenewLease, Lease: standby.Lease})
+			if _, validFor, leading := s.IsLeader("e"); err != nil || !leading || validFor != out.ValidFor {
+				t.Fatalf("leading %v for %v after the renewal %+v, %v", leading, validFor, out, err)
+			}
+			time.Sleep(standby.TTL / 2)
+		}
+		if reads := g.reads.Load(); reads != 1 {
+			t.Errorf("got %d reads, want 1", reads)
+		}
+	})
+}

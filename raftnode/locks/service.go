@@ -9,7 +9,6 @@ package locks
 import (
 	"context"
 	"log/slog"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -187,7 +186,6 @@ func (s *Service) hasClaim(ctx context.Context, c *lease.Command) bool {
 	if c.Op != lease.OpAcquire || c.SpecifiedFields&lease.FieldLease == 0 {
 		return false
 	}
-	a, _, err := s.Query(ctx, lease.Query{Type: lease.QueryLease, Lease: c.Lease}, Linearizable)
-	return err == nil && a.Lease != nil && slices.ContainsFunc(a.Lease.Claims,
-		func(p lease.Claim) bool { return p.Kind == c.Kind && p.Name == c.Name })
+	a, _, err := s.Query(ctx, lease.Query{Type: lease.QueryLease, Lease: c.Lease, Kind: c.Kind, Name: c.Name}, Linearizable)
+	return err == nil && a.Lease != nil && len(a.Lease.Claims) > 0
 }

@@ -254,10 +254,11 @@ func (c *simClient) renewExplicitLease(id lease.ID, held map[string]lease.Token)
 	if err != nil {
 		return true
 	}
-	for _, p := range out.Claims {
-		if p.State == lease.ClaimHolding && held[p.Name] == p.Token {
-			c.recordHeld(&lease.Command{Kind: p.Kind, Name: p.Name, Lease: id}, p.Token, out.ValidFor)
-		}
+	if out.Code != lease.OK {
+		return false
 	}
-	return out.Code == lease.OK
+	for name, token := range held {
+		c.recordHeld(&lease.Command{Kind: lease.KindLock, Name: name, Lease: id}, token, out.ValidFor)
+	}
+	return true
 }

@@ -109,9 +109,7 @@ func (s *Service) submit(ctx context.Context, sub commandSubmission) (TimedResul
 			r.lastErr = errLateResponse
 			continue
 		}
-		s.cfg.ElectionCache.updateFromResult(c, &out, s.cfg.BootTime, func(leader candidate, token lease.Token) {
-			s.watchElectionLeadership(budget.CallerFrom(ctx), leader, token)
-		})
+		s.updateElectionCache(ctx, c, &out)
 		return out, id, nil
 	}
 }

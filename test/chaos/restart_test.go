@@ -57,7 +57,8 @@ func (s seededState) wantHeld(t *testing.T, n *testcluster.Node) {
 		t.Errorf("the election's leader is not who it was: %s", a)
 	}
 	n.Put("/v1/elections/chief", "lease", s.election.Lease).Want(t, 200)
-	if a := n.Put("/v1/leases/"+s.explicit.Lease).Want(t, 200); len(a.Body.Locks) != 1 ||
+	n.Put("/v1/leases/"+s.explicit.Lease).Want(t, 200)
+	if a := n.Get("/v1/leases/"+s.explicit.Lease).Want(t, 200); len(a.Body.Locks) != 1 ||
 		a.Body.Locks[0].Token != s.inLease.Token {
 		t.Errorf("the lease does not hold what it held: %s", a)
 	}

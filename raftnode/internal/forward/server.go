@@ -44,16 +44,11 @@ type Server struct {
 	initBudgets  sync.Once
 	querySlots   *budget.Budget // forwarded queries, until their results are written
 	resultMemory *budget.Budget // those results that are not small
-
-	leaseResultMemory *budget.Budget // results of commands for a whole lease
-	leaseWaitSlots    *budget.Budget // commands that wait for that memory
 }
 
 func (s *Server) createBudgets() {
 	s.querySlots = budget.NewSlots("forwarded_queries", maxForwardedQueries)
 	s.resultMemory = budget.New("forwarded_results", resultBudgetBytes)
-	s.leaseResultMemory = budget.New("lease_results", leaseResultBudgetBytes)
-	s.leaseWaitSlots = budget.NewSlots("waiting_lease_commands", maxWaitingLeaseCommands)
 }
 
 // serverConn is the leader's side of one forwarding connection.
@@ -170,15 +165,20 @@ func (c *serverConn) handleCommand(id uint64, payload []byte) {
 		return
 	}
 	p := &replica.Proposal{Command: payload, Caller: caller}
-	opts := replica.QueueOptionsFor(&cmd)
-	if cmd.Op.ListsLeaseClaims() {
-		var resultBytes int
-		c.Replica.ReadState(func(s *lease.State) { resultBytes = s.MaxLeaseResultBytes(cmd.Lease) })
-		c.submitLeaseCommand(id, p, resultBytes, func() { c.queueProposal(p, opts) })
+	p.OnResult = func(res lease.Result, err error) { c.sendCommandResult(id, caller, &res, err) }
+	c.queueProposal(p, replica.QueueOptionsFor(&cmd))
+}
+
+// sendCommandResult responds to a command. A long list of released claims is charged like the result of a query, and does
+// not delay small responses. It needs no reservation, because each claim took a command to create and is released once.
+func (c *serverConn) sendCommandResult(id uint64, caller budget.Caller, res *lease.Result, err error) {
+	encoded := lease.AppendMessage(nil, res)
+	if len(res.ReleasedClaims) == 0 || len(encoded) <= lease.SmallResultBytes {
+		c.respond(id, encoded, err)
 		return
 	}
-	p.OnResult = func(res lease.Result, err error) { c.respond(id, lease.AppendMessage(nil, &res), err) }
-	c.queueProposal(p, opts)
+	memory := c.resultMemory.ForceReserve(caller, len(encoded))
+	c.writer.sendResult(caller, resultFrame{id: id, payload: encoded, dequeued: memory.Release, ofCommand: true})
 }
 
 // queueProposal adds p to the leader's queue without blocking, and passes any error to p.OnResult.
@@ -328,57 +328,4 @@ func (s *Server) AdmitPeer(h peer.Hello) (peer.RejectionCode, string) {
 // view are always admitted, because they are members, or were connected to the previous leader and may hold locks.
 func isNodeLimitReached(table *clusterview.Table, view *clusterview.ClusterView, id string) bool {
 	return table.CountForwardingNodes() >= MaxConnectedNodes && view.Get(id).ID == ""
-}
-
-// The result of a command for a whole lease lists the lease's claims, and can be a thousand times as large as the
-// command. Unlike a query, a command cannot start over, so its memory is reserved before it is queued.
-
-// These limits apply to all connections together.
-const (
-	leaseResultBudgetBytes  = 8 << 20
-	maxWaitingLeaseCommands = 4096
-)
-
-// submitLeaseCommand sets p.OnResult, and calls submit once the caller has memory for a result of the given size. submit
-// must pass any error to p.OnResult. submitLeaseCommand does not block, so later commands may overtake p.
-func (c *serverConn) submitLeaseCommand(id uint64, p *replica.Proposal, resultBytes int, submit func()) {
-	memory := c.leaseResultMemory.TryReserve(p.Caller, resultBytes)
-	p.OnResult = func(res lease.Result, err error) {
-		defer memory.Release()
-		c.sendLeaseResult(id, p.Caller, &res, err)
-	}
-	if memory != nil {
-		submit()
-		return
-	}
-	slot := c.leaseWaitSlots.TryReserve(p.Caller, 1)
-	if slot == nil {
-		c.respond(id, nil, replica.ErrQueueFull) // the other node retries renewals and releases
-		return
-	}
-	c.wg.Go(func() {
-		defer slot.Release()
-		if memory = c.leaseResultMemory.Await(c.ctx, p.Caller, resultBytes); memory == nil {
-			c.respond(id, nil, replica.ErrNotLeader)
-			return
-		}
-		submit()
-	})
-}
-
-// sendLeaseResult responds to a command. A large result is charged until it is written, with its actual size, because
-// the lease may have gained claims since the reservation.
-func (c *serverConn) sendLeaseResult(id uint64, caller budget.Caller, res *lease.Result, err error) {
-	encoded := lease.AppendMessage(make([]byte, 0, res.ClaimListBytes()), res)
-	if err != nil || len(encoded) <= lease.SmallResultBytes {
-		c.respond(id, encoded, err)
-		return
-	}
-	memory := c.leaseResultMemory.ForceReserve(caller, len(encoded))
-	c.writer.sendResult(caller, resultFrame{
-		id:        id,
-		payload:   encoded,
-		dequeued:  memory.Release,
-		ofCommand: true,
-	})
 }
