@@ -357,7 +357,8 @@ func (tc *testCluster) awaitReady() {
 	tc.t.Helper()
 	tc.eventually(cmp.Or(tc.bootstrapTimeout, 20*time.Second), "the cluster is ready", func() bool {
 		for _, h := range tc.hosts {
-			if n := h.runningNode(); n != nil && (!n.Status().Ready || n.Status().Leader == nil || !n.hasCaughtUp()) {
+			if n := h.runningNode(); n != nil && (!n.Status().Ready || n.Status().Leader == nil || !n.hasCaughtUp() ||
+				n.isViewFromAnotherLeader(n.forwarder.LeaderID())) {
 				return false
 			}
 		}

@@ -89,7 +89,7 @@ type Status struct {
 	ClusterName      string // empty if none was configured
 	Members          []Member
 	OmittedProxies   int     // proxies that Members does not list; see Node.BriefStatus
-	Leader           *Member // the Raft leader, or nil if none is known
+	Leader           *Member // the Raft leader to which requests are sent, or nil if none is known
 	IsRaftLeader     bool
 	Term             uint64
 	LastIndex        uint64

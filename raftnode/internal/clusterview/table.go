@@ -260,6 +260,14 @@ func (t *Table) LeaderHint() string {
 	return ""
 }
 
+// LeaderHintTerm returns the term of the leader that LeaderHint names, or 0 if there is none.
+func (t *Table) LeaderHintTerm() uint64 {
+	if h := t.leaderHint.Load(); h != nil {
+		return h.Term
+	}
+	return 0
+}
+
 // SetLeaderHint records the leader that another node reported, or clears the hint if h is nil. It reports whether the
 // hint changed.
 func (t *Table) SetLeaderHint(h *probe.RaftLeader) bool {

@@ -38,6 +38,7 @@ type Input struct {
 	OldestUncommittedAge time.Duration // on the Raft leader, age of the oldest uncommitted entry
 	LeaderName           string        // name of the Raft leader; empty if none is known
 	LeaderReachable      bool          // this node is the Raft leader or has a route to it
+	ViewOutdated         bool          // Members comes from an earlier Raft leader
 	HasEverCaughtUp      bool          // this node has caught up at least once since it started
 	TargetVoters         int           // target number of voters
 	BootstrapExpect      int           // the value of --bootstrap-expect on this node
@@ -105,6 +106,9 @@ func Evaluate(in Input) Report {
 		r.Problems = append(r.Problems, fmt.Sprintf(
 			"an entry has been uncommitted for %s; check the voters' disks and the network "+
 				"between them, especially its MTU", in.OldestUncommittedAge.Round(time.Second)))
+	case in.ViewOutdated:
+		r.Message = fmt.Sprintf("interrupted: the new Raft leader, %s, has not reported the cluster's health yet", in.LeaderName)
+		r.Problems = append(r.Problems, "retry shortly; if this persists, run `sidelock status` on that node")
 	case !in.HasEverCaughtUp:
 		r.Message = "starting: this node has not caught up with the cluster yet"
 	case in.LimitReached != "":
