@@ -17,7 +17,8 @@ import (
 	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
-// ErrNoReplica is returned when this node is a proxy, which has no replica of the state.
+// ErrNoReplica is returned when this node is a proxy, which has no replica of the state. [Node.Subscribe] also
+// returns it on a member whose replica cannot provide events; see [Node.HasLocalEvents].
 var ErrNoReplica = errors.New("this node has no replica of the cluster state")
 
 // Subscribe returns a subscription to the events that follow the given position. If the position is nil, the
@@ -31,14 +32,8 @@ func (n *Node) Subscribe(ctx context.Context, after *events.ID, f events.Filter)
 		return nil, err
 	}
 	inst := n.replica.Instance()
-	if inst == nil || !n.forwarder.IsReceivingLog() {
+	if inst == nil || !n.HasLocalEvents() {
 		return nil, ErrNoReplica
-	}
-	if n.replica.LastCaughtUp().IsZero() {
-		return nil, &Error{
-			Code:   CodeNodeNotReady,
-			Detail: "this replica has not caught up since it started; retry shortly or use another sidecar",
-		}
 	}
 	if after != nil {
 		if err := n.awaitEventPosition(ctx, *after); err != nil {
@@ -46,6 +41,12 @@ func (n *Node) Subscribe(ctx context.Context, after *events.ID, f events.Filter)
 		}
 	}
 	return n.eventFeed.Subscribe(memberReplica{n.replica, inst}, after, f), nil
+}
+
+// HasLocalEvents reports whether this node can serve events from its own replica. That requires a member that receives
+// the log and has caught up at least once since its replica started.
+func (n *Node) HasLocalEvents() bool {
+	return n.forwarder.IsReceivingLog() && !n.replica.LastCaughtUp().IsZero()
 }
 
 // IsReplicaLagging reports whether this node fails to keep up with the log, which delays its events and local reads.
@@ -93,14 +94,13 @@ func (r memberReplica) Snapshot(read func()) lease.Snapshot { return r.CopyState
 
 func (r memberReplica) Down() <-chan struct{} { return r.raftInstance.Done() }
 
-// EventUpstreams returns the IDs of the members from which this node can stream events. It returns nil if this
-// node is replicating the log itself and therefore needs no other source.
+// EventUpstreams returns the IDs of the other members, from which this node can stream events.
 //
 // The members are in order of preference. Healthy followers come first, in random order. The Raft leader comes
 // next, because it is the busiest member. Unhealthy members come last.
 func (n *Node) EventUpstreams() []string {
 	view := n.peers.View()
-	if view == nil || n.forwarder.IsReceivingLog() {
+	if view == nil {
 		return nil
 	}
 	leader := n.forwarder.LeaderID()

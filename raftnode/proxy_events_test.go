@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -171,4 +172,23 @@ func TestProxyEvents_MembersFail_ResumesWithoutGap(t *testing.T) {
 			}, withThreeVoters(0), func(tc *testCluster) { tc.servesAPI = true })
 		})
 	}
+}
+
+func TestProxyEvents_ProxyBecomesMember_AlwaysHasSource(t *testing.T) {
+	runClusterWithProxies(t, func(tc *testCluster, proxy, other *testHost) {
+		other.stop() // leave only one proxy to promote
+		tc.hostWithRole(Voter).stop()
+		n := proxy.runningNode()
+		tc.eventually(30*time.Second, "it serves events from its own replica", func() bool {
+			_, err := n.Subscribe(timeoutCtx(time.Second), nil, events.Filter{})
+			if err != nil && !errors.Is(err, ErrNoReplica) {
+				tc.t.Fatalf("the subscription was rejected: %v", err)
+			}
+			// A request needs upstreams even if the replica catches up just after Subscribe has failed.
+			if len(n.EventUpstreams()) == 0 {
+				tc.t.Fatal("there is no member to stream events from")
+			}
+			return err == nil
+		})
+	})
 }
