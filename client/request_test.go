@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/url"
 	"reflect"
+	"strings"
 	"testing"
 	"time"
 
@@ -94,6 +95,18 @@ func TestDo_PathWithQuery_IsRejected(t *testing.T) {
 		}
 		s.ExpectNoRequest()
 	})
+}
+
+func TestDo_Error_OmitsLeaseID(t *testing.T) {
+	c, err := New("unix:///nonexistent/sidelock.sock", WithRetryTimeout(0))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, path := range []string{"/v1/leases/secret", "v1/leases/secret", "/v1/leases/secret\n", "/v1/locks/a?lease=secret"} {
+		if err := c.Do(t.Context(), http.MethodPut, path, nil, new(any)); err == nil || strings.Contains(err.Error(), "secret") {
+			t.Errorf("%q: %v", path, err)
+		}
+	}
 }
 
 // chanWriter is an io.Writer that sends each write on a channel.
