@@ -46,6 +46,8 @@ func TestConsul_Keys_MatchOpenAPI(t *testing.T) {
 		`","CreateIndex":1400,"ModifyIndex":1800}`
 	for path, want := range map[string]string{
 		"app/lock":     "[" + entry + "]\n",
+		"/app/lock":    "[" + entry + "]\n",
+		"%2F/app/lock": "[" + entry + "]\n",
 		"app/lock?raw": "me",
 		"app?keys":     `["app/lock","app/next"]` + "\n",
 		"app/?recurse": "[" + entry + `,{"LockIndex":0,"Key":"app/next","Flags":0,"Value":"bWU=","CreateIndex":1400,"ModifyIndex":1600}]` + "\n",

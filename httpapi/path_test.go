@@ -28,10 +28,14 @@ func TestPath_Name_IsDecodedExactlyOnce(t *testing.T) {
 	}
 	for segment, name := range paths {
 		for _, r := range [][2]string{{"POST", "/v1/locks/"}, {"POST", "/v1/elections/"}, {"PUT", "/v1/kv/"}} {
+			want := name
+			if r[1] == "/v1/kv/" {
+				want = strings.TrimLeft(name, "/")
+			}
 			before := node.proposed()
 			serveWithoutValidation(h, formRequest(r[0], r[1]+segment, ""))
-			if got := node.lastCommand(t).Name; got != name || node.proposed() != before+1 {
-				t.Errorf("%s%s reached %q, want %q", r[1], segment, got, name)
+			if got := node.lastCommand(t).Name; got != want || node.proposed() != before+1 {
+				t.Errorf("%s%s reached %q, want %q", r[1], segment, got, want)
 			}
 		}
 	}
@@ -42,10 +46,11 @@ func TestPath_APIKey_IsCheckedAgainstDecodedName(t *testing.T) {
 	for segment, allowed := range map[string]bool{
 		"team-a%2Fx": true, "%74eam-a": true, "team-a%2F..%2Fteam-b": true, // a name within team-a
 		"team-a%252Fx": false, "team-a%252Ex": false, "team-a+x": false, "team-a%20": false, "team-a%2Cteam-b": false,
-		"team-b%2F..%2Fteam-a": false, "%2Fteam-a": false,
+		"team-b%2F..%2Fteam-a": false, "%2Fteam-a": false, "%2Fteam-b": false,
 	} {
 		for _, r := range [][2]string{{"POST", "/v1/locks/"}, {"PUT", "/v1/kv/"}} {
 			status := serveWithoutValidation(h, withKey(formRequest(r[0], r[1]+segment, ""), apitest.TeamReadWriteKey))
+			allowed := allowed || r[1]+segment == "/v1/kv/%2Fteam-a" // the Consul API ignores leading slashes
 			if allowed && status > 201 || !allowed && status != 403 {
 				t.Errorf("%s%s: status %d", r[1], segment, status)
 			}

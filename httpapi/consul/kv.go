@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -17,6 +18,10 @@ import (
 
 // A Consul key is the name of a lock, and its value is that lock's value. A session that has acquired the key holds the
 // lock.
+
+// NormalizeKey returns the lock name or prefix that a key refers to. As in Consul, "/a" and "a" are the same key. Keys
+// must be normalized before they are authorized.
+func NormalizeKey(key string) string { return strings.TrimLeft(key, "/") }
 
 // HandleKV handles all requests for a key or a key prefix.
 func HandleKV(c *RequestContext) (*Response, error) {
@@ -336,16 +341,30 @@ func parseKVRequest(method, query string) (kvRequest, error) {
 	if values.Has("cas") {
 		r.CAS = &cas
 	}
-	if method != http.MethodPut || !values.Has("acquire") && !values.Has("release") {
-		return r, nil
-	}
-	switch {
-	case values.Has("cas"), r.Acquire != "" && r.Release != "":
-		return r, invalidRequest("acquire, release and cas are mutually exclusive")
-	case r.Acquire == "" && r.Release == "":
-		return r, invalidRequest("acquire and release require a session ID")
+	if method == http.MethodPut || method == http.MethodDelete {
+		return r, validateWriteCondition(method, values)
 	}
 	return r, nil
+}
+
+// validateWriteCondition rejects a PUT or DELETE with a condition that would not be evaluated.
+func validateWriteCondition(method string, values url.Values) error {
+	conditions := slices.Concat(values["acquire"], values["release"], values["cas"])
+	switch {
+	case len(conditions) == 0:
+		return nil
+	case len(conditions) > 1:
+		return invalidRequest("acquire, release and cas are mutually exclusive and cannot be repeated")
+	case method == http.MethodDelete && !values.Has("cas"):
+		return invalidRequest("acquire and release require PUT; use cas to make a DELETE conditional")
+	case method == http.MethodDelete && values.Has("recurse"):
+		return invalidRequest("recurse and cas are mutually exclusive; delete each key with its own cas")
+	case conditions[0] == "" && values.Has("cas"):
+		return invalidRequest("cas requires an index")
+	case conditions[0] == "":
+		return invalidRequest("acquire and release require a session ID")
+	}
+	return nil
 }
 
 var errBadQueryString = invalidRequest("invalid escaping in query string")

@@ -235,14 +235,17 @@ func TestTransaction_UnsupportedOrOutOfScope_WritesNothing(t *testing.T) {
 	const set = `{"KV": {"Verb": "set", "Key": "app/a"}}`
 	withSessions(t, plain, func(g *fakeCluster) {
 		for body, want := range map[string]string{
-			"[" + set + "," + set + "]":                              "single KV operation",
-			`[{"KV": {"Verb": "lock", "Key": "app/a"}}]`:             "single KV operation",
-			`[{"Node": {"Verb": "set"}}]`:                            "single KV operation",
-			`[{"KV": {"Verb": "set", "Key": "other/a"}}]`:            "forbidden",
-			`[{"KV": {"Verb": "set", "Key": "app/a\nb"}}]`:           "invalid_name",
-			`[{"KV": {"Verb": "set", "Key": "app/\ud800"}}]`:         "invalid_name",
-			"[{\"KV\": {\"Verb\": \"set\", \"Key\": \"app/\xff\"}}]": "invalid_name",
-			`[{"KV": {"Verb": "set", "Namespace": "teamb"}}]`:        "no namespaces",
+			"[" + set + "," + set + "]":                                 "single KV operation",
+			`[{"KV": {"Verb": "lock", "Key": "app/a"}}]`:                "single KV operation",
+			`[{"Node": {"Verb": "set"}}]`:                               "single KV operation",
+			`[{"KV": {"Verb": "set", "Key": "other/a"}}]`:               "forbidden",
+			`[{"KV": {"Verb": "set", "Key": "app/a\nb"}}]`:              "invalid_name",
+			`[{"KV": {"Verb": "set", "Key": "app/\ud800"}}]`:            "invalid_name",
+			"[{\"KV\": {\"Verb\": \"set\", \"Key\": \"app/\xff\"}}]":    "invalid_name",
+			`[{"KV": {"Verb": "set", "Namespace": "teamb"}}]`:           "no namespaces",
+			`[{"KV": {"Verb": "set", "Key": "app/a", "Index": 7}}]`:     "use the verb cas",
+			`[{"KV": {"Verb": "cas", "Key": "app/a", "Session": "s"}}]`: "cannot check a Session",
+			`[{"KV": {"Verb": "set", "Key": "app/a"}, "Check": {}}]`:    "single KV operation",
 			set: "not valid JSON",
 		} {
 			c := g.newRequest("PUT", "", body)
@@ -323,5 +326,49 @@ func TestTransaction_ReplacedInSameEntry_ReturnsStaleIndex(t *testing.T) {
 		entry := g.newRequest("PUT", "", "").entryAfterWrite("k", &result)
 		g.expect("PUT", fmt.Sprintf("k?cas=%d", entry.ModifyIndex), "unseen", "false")
 		g.expect("GET", "k", "", "k=theirs@")
+	})
+}
+
+func TestKey_ConditionCannotBeEvaluated_ChangesNothing(t *testing.T) {
+	for _, c := range []struct{ method, query string }{
+		{"DELETE", "recurse&cas=1"},
+		{"DELETE", "recurse&cas=0"},
+		{"DELETE", "release=S2"},
+		{"DELETE", "acquire=S2"},
+		{"DELETE", "cas="},
+		{"PUT", "cas=0&cas=1"},
+		{"PUT", "acquire=S1&acquire=S2"},
+		{"PUT", "acquire=&release=S1"},
+	} {
+		t.Run(c.method+" "+c.query, func(t *testing.T) {
+			withSessions(t, plain, func(g *fakeCluster) {
+				g.doKV("PUT", "k?acquire=S1", "old")
+				if got := g.doKV(c.method, "k?"+c.query, "new"); !strings.HasPrefix(got, "invalid_request") {
+					g.t.Errorf("got %s, want invalid_request", got)
+				}
+				g.expect("GET", "k", "", "k=old@S1")
+			})
+		})
+	}
+}
+
+func TestTransaction_LeadingSlash_IsIgnored(t *testing.T) {
+	withSessions(t, plain, func(g *fakeCluster) {
+		if _, err := HandleTransaction(g.newRequest("PUT", "", `[{"KV": {"Verb": "set", "Key": "/k", "Value": "e30="}}]`)); err != nil {
+			g.t.Fatal(err)
+		}
+		g.expect("GET", "k", "", "k={}@")
+	})
+}
+
+// A client that found "/k" in a list and deleted it would delete "k".
+func TestListKeys_NativeNameWithLeadingSlash_IsOmitted(t *testing.T) {
+	withSessions(t, plain, func(g *fakeCluster) {
+		store := lease.Command{Op: lease.OpStoreLockValue, Name: "/k", NewLockValue: &lease.LockValueWrite{Data: "native"}}
+		if _, err := g.Do(t.Context(), store); err != nil {
+			g.t.Fatal(err)
+		}
+		g.doKV("PUT", "k", "v")
+		g.expect("GET", "?keys", "", "[k]")
 	})
 }

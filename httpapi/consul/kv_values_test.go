@@ -83,7 +83,7 @@ func TestKey_Requests_MatchConsul(t *testing.T) {
 			{"DELETE", "\xc3?recurse", "", "invalid_name: key name must be valid UTF-8"},
 			{"GET", "ajazçuez", "", "<nil>"},
 
-			{"PUT", "a?cas=1&acquire=S1", "", "invalid_request: acquire, release and cas are mutually exclusive"},
+			{"PUT", "a?cas=1&acquire=S1", "", "invalid_request: acquire, release and cas are mutually exclusive and cannot be repeated"},
 			{"PUT", "a", strings.Repeat("x", 32<<10), "true"},
 			{"PUT", "a", strings.Repeat("x", 32<<10+1), "invalid_value: lock value must be at most 32768 bytes, got 32769"},
 		} {

@@ -21,7 +21,7 @@ type RequestContext struct {
 	Backend
 	Request   *http.Request // its body has already been read
 	Body      []byte
-	KVKey     string // KV key in the path, if any
+	KVKey     string // KV key in the path, if any; see [NormalizeKey]
 	SessionID string // session ID in the path, if any
 	APIKey    *keys.Key
 }

@@ -1,6 +1,7 @@
 package consul
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -12,11 +13,25 @@ import (
 // txnOp is one operation in the body of PUT /v1/txn.
 type txnOp struct {
 	KV *struct {
-		Verb, Key            string
+		Verb, Key, Session   string
 		Value                []byte
 		Flags, Index         uint64
 		Namespace, Partition string
 	}
+	Node, Service, Check, Session *struct{} // unsupported
+}
+
+// validate rejects an operation that is unsupported, or has a condition that would not be evaluated.
+func (op *txnOp) validate() error {
+	switch kv := op.KV; {
+	case kv == nil, kv.Verb != "set" && kv.Verb != "cas", cmp.Or(op.Node, op.Service, op.Check, op.Session) != nil:
+		return errUnsupportedTxn
+	case kv.Verb == "set" && kv.Index != 0:
+		return invalidRequest("the verb set does not check Index; omit it or use the verb cas")
+	case kv.Session != "":
+		return invalidRequest("a transaction cannot check a Session; omit it or use PUT /v1/kv/KEY?acquire=SESSION")
+	}
+	return requireDefaultNamespace(op.KV.Namespace, op.KV.Partition)
 }
 
 // txnResponse is the response to PUT /v1/txn. One of its lists is null.
@@ -42,14 +57,14 @@ func HandleTransaction(c *RequestContext) (*Response, error) {
 	if err := json.Unmarshal(c.Body, &ops); err != nil {
 		return nil, invalidRequest("the transaction is not valid JSON: %v", err)
 	}
-	if len(ops) != 1 || ops[0].KV == nil || ops[0].KV.Verb != "set" && ops[0].KV.Verb != "cas" {
+	if len(ops) != 1 {
 		return nil, errUnsupportedTxn
 	}
-	op := ops[0].KV
-	if err := requireDefaultNamespace(op.Namespace, op.Partition); err != nil {
+	if err := ops[0].validate(); err != nil {
 		return nil, err
 	}
-	lock := op.Key
+	op := ops[0].KV
+	lock := NormalizeKey(op.Key)
 	if f := lease.ValidateName(lock); f != nil {
 		return nil, invalidKeyError(f)
 	}
@@ -76,7 +91,7 @@ func HandleTransaction(c *RequestContext) (*Response, error) {
 		}, nil
 	}
 	entry := c.entryAfterWrite(lock, &result)
-	entry.Key = op.Key
+	entry.Key = lock
 	entry.Flags = op.Flags
 	entry.Value = nil
 	return &Response{
