@@ -26,7 +26,8 @@ func (g *grant) Load(ctx context.Context) ([]byte, error) {
 }
 
 // Save stores up to 32 KiB of data for the next holder of this lock or election, replacing any previous value. If
-// data is nil, Save deletes the value. More than 32 KiB is rejected with [ErrInvalid].
+// data is nil, Save deletes the value. More than 32 KiB is rejected with [ErrInvalid]. A lock and an election with the
+// same name share one value, so give them different names if both save data.
 //
 // The cluster accepts the write only while this grant is held. Save returns a [*LostError] after the grant is lost,
 // and [ErrReleased] after Release. During an outage it retries until ctx is done or the grant is lost. If the lock's
