@@ -56,6 +56,12 @@ func TestRequests_MapToCommands(t *testing.T) {
 		{"POST", "/v1/elections/boss", "value=", lease.Command{Op: lease.OpAcquire, Kind: lease.KindElection, Name: "boss", Owner: "n1", TTL: 15 * time.Second, HolderLimit: 1, Wait: true,
 			SpecifiedFields: lease.FieldClaimValue}},
 		{"PUT", "/v1/elections/boss", "lease=" + clientLeaseID, lease.Command{Op: lease.OpRenew, Kind: lease.KindElection, Name: "boss", Lease: clientLeaseID}},
+		{"PUT", "/v1/locks/deploy", "ttl=1m&lease=" + clientLeaseID, lease.Command{Op: lease.OpRenew, Kind: lease.KindLock, Name: "deploy",
+			Lease: clientLeaseID, TTL: time.Minute, SpecifiedFields: lease.FieldTTL}},
+		{"PUT", "/v1/leases/" + clientLeaseID, "ttl=1m", lease.Command{Op: lease.OpRenewLease,
+			Lease: clientLeaseID, TTL: time.Minute, SpecifiedFields: lease.FieldTTL}},
+		{"PUT", "/v1/elections/boss", "ttl=1m&lease=" + clientLeaseID, lease.Command{Op: lease.OpRenew, Kind: lease.KindElection, Name: "boss",
+			Lease: clientLeaseID, TTL: time.Minute, SpecifiedFields: lease.FieldTTL}},
 		{"PUT", "/v1/elections/boss", "value=v2&lease=" + clientLeaseID, lease.Command{Op: lease.OpRenew, Kind: lease.KindElection, Name: "boss", Lease: clientLeaseID, ClaimValue: "v2", SpecifiedFields: lease.FieldClaimValue}},
 		{"DELETE", "/v1/elections/boss", "lease=" + clientLeaseID, lease.Command{Op: lease.OpRelease, Kind: lease.KindElection, Name: "boss", Lease: clientLeaseID}},
 	} {

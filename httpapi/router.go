@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"net/http"
 	"slices"
 
 	"github.com/gin-gonic/gin"
@@ -11,7 +12,7 @@ import (
 
 // newRouter returns a router that applies the given policy. It serves only the routes that the include function
 // accepts. docs/internals/design.md explains why the middleware has this order.
-func (a *API) newRouter(include func(*route) bool, policy listenerPolicy) *gin.Engine {
+func (a *API) newRouter(include func(*route) bool, policy listenerPolicy) http.Handler {
 	gin.SetMode(gin.ReleaseMode)
 	e := gin.New()
 	e.HandleMethodNotAllowed = true
@@ -20,7 +21,7 @@ func (a *API) newRouter(include func(*route) bool, policy listenerPolicy) *gin.E
 
 	// No middleware reads the body or takes a request slot; see [handle].
 	served := map[routeKey]*route{}
-	e.Use(a.observe(served, &policy), recoverPanic, setDefaultHeaders, limitQueryParams, checkOrigin)
+	e.Use(a.observe(served, &policy), recoverPanic, setDefaultHeaders, limitQueryParams, checkOrigin, checkMethodOverride)
 	perCaller := gin.HandlersChain{identifyCaller, limitHeaders, throttle, checkPathUnchanged}
 	withAuth := slices.Concat(gin.HandlersChain{authenticate, authorize}, perCaller)
 	public := e.Group("", perCaller...)
@@ -48,7 +49,7 @@ func (a *API) newRouter(include func(*route) bool, policy listenerPolicy) *gin.E
 	// gin applies no group to these two, and a caller without a key must not learn which paths exist.
 	e.NoRoute(slices.Concat(withAuth, gin.HandlersChain{plain(noRoute).serve})...)
 	e.NoMethod(slices.Concat(withAuth, gin.HandlersChain{plain(noMethod).serve})...)
-	return e
+	return withMethodOverride(e)
 }
 
 type routeKey struct{ method, path string }

@@ -23,6 +23,23 @@ func TestAcquire_Retried_IsIdempotent(t *testing.T) {
 	r.wantQueue("db", "b")
 }
 
+func TestRenew_WithTTL_RequiresTheLeasesTTL(t *testing.T) {
+	for _, renewal := range []Command{renew("db", "a"), onLease(OpRenewLease, "a")} {
+		r := newFixture(t)
+		r.wantHeld(r.do(acquire("db", "a", ttl(time.Minute))))
+		r.advance(4 * time.Second)
+		for _, other := range []time.Duration{time.Second, time.Hour} {
+			if got := r.do(with(renewal, []option{ttl(other)})); got.Code != LeaseMismatch || got.InvalidParam != "ttl" {
+				t.Errorf("op %v with the TTL %v: got %+v, want a mismatch", renewal.Op, other, got)
+			}
+		}
+		got := r.do(with(renewal, []option{ttl(time.Minute)}))
+		if got.Code != OK || got.RemainingTTL != time.Minute || got.RemainingBeforeRenewal != 56*time.Second {
+			t.Errorf("op %v with the same TTL: got %+v, want the first successful renewal", renewal.Op, got)
+		}
+	}
+}
+
 // This test checks property P9 for a duplicate, which has the same command ID.
 func TestApply_DuplicateCommand_IsIdempotent(t *testing.T) {
 	r := newFixture(t)

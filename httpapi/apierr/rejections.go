@@ -105,6 +105,8 @@ func rejectionCodeMessage(p *Problem) string {
 	case r.Code == lease.LeaseMismatch && r.InvalidParam == "limit":
 		return "this lease already holds or waits for the lock with a different limit or mode; " +
 			"a request without either is exclusive"
+	case r.Code == lease.LeaseMismatch && r.InvalidParam == "ttl":
+		return "this lease was created with a different ttl, which cannot be changed; omit ttl, or pass the original value"
 	case r.Code == lease.LeaseMismatch && r.InvalidParam != "":
 		return "this lease was created with a different " + r.InvalidParam
 	case r.Code == lease.LeaseEnded && (r.EndReason == lease.ReasonForceReleased || r.EndReason == lease.ReasonTransferred):

@@ -80,11 +80,32 @@ func TestDecode_InvalidParameter_IsNamed(t *testing.T) {
 	}
 }
 
-// curl -d '{"ttl":"60s"}' sends a form.
-func TestDecode_JSONAsForm_NamesTheHeader(t *testing.T) {
-	for _, body := range []string{`{"ttl":"60s"}`, " \n{\"value\":\"a=b\"}", "{"} {
-		if _, p := decodeString("", formMediaType, body); p == nil || !strings.Contains(p.Detail, "Content-Type: "+jsonMediaType) {
-			t.Errorf("%s: %+v", body, p)
+func TestDecode_DefaultContentTypes_AcceptFormAndJSON(t *testing.T) {
+	for client, contentType := range map[string]string{
+		"curl":                   formMediaType,
+		"fetch":                  "text/plain;charset=UTF-8",
+		"requests":               "",
+		"Apache HttpClient form": formMediaType + "; charset=ISO-8859-1",
+		"Apache HttpClient text": "text/plain; charset=ISO-8859-1",
+	} {
+		for _, body := range []string{"owner=a%2Bb%25E9", `{"owner":"a+b%E9"}`, " \n" + `{"owner":"a+b%E9"}`} {
+			if got, p := decodeString("", contentType, body); p != nil || got.Owner != "a+b%E9" {
+				t.Errorf("%s: %s: owner %q, problem %+v", client, body, got.Owner, p)
+			}
+		}
+		for _, body := range []string{"{", "onwer=a", `{"onwer":"a"}`, `{"ttl":"5s"}`, `{"owner":"a"}&wait=1s`, "[]"} {
+			if _, p := decodeString("ttl=9s", contentType, body); p == nil || p.Code != lease.InvalidRequest {
+				t.Errorf("%s: %s: got %+v, want invalid_request", client, body, p)
+			}
+		}
+	}
+}
+
+func TestDecode_Latin1BeyondASCII_IsRejected(t *testing.T) {
+	for _, body := range []string{"names=%C3%A9", "names=%e9", "names=é", `{"names":["é"]}`} {
+		_, p := decodeString("", formMediaType+"; charset=ISO-8859-1", body)
+		if p == nil || apierr.Status(p.Code) != http.StatusUnsupportedMediaType {
+			t.Errorf("%s: got %+v, want status 415", body, p)
 		}
 	}
 }

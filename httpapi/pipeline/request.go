@@ -319,7 +319,7 @@ func (p *pipeline) startAcquire(pr *request) *apierr.Problem {
 }
 
 func (p *pipeline) startRenew(pr *request) *apierr.Problem {
-	in := service.RenewRequest{Name: pr.line.Name, Lease: pr.line.Lease}
+	in := service.RenewRequest{Name: pr.line.Name, Lease: pr.line.Lease, TTL: pr.line.TTL}
 	c, prob := in.Command(pr.line.Kind)
 	if prob != nil {
 		return prob

@@ -255,7 +255,7 @@ func misplacedParamCases() []Case {
 		bad("query and form", formRequest("POST", lockPath+"?ttl=15s", "ttl=15s")),
 		bad("query and JSON", jsonRequest("POST", lockPath+"?ttl=15s", `{"ttl":"15s"}`)),
 		bad("limit twice", formRequest("POST", lockPath+"?limit=1", "limit=1")),
-		bad("ttl in a renewal", formRequest("PUT", lockPath, "ttl=15s&lease="+SecretLeaseID)),
+		bad("limit in a renewal", formRequest("PUT", lockPath, "limit=2&lease="+SecretLeaseID)),
 		bad("value of a lock", formRequest("POST", lockPath, "value=x")),
 		bad("limit of an election", formRequest("POST", campaignPath, "limit=2")),
 		bad("wait of a campaign", formRequest("POST", campaignPath, "wait=5s")),

@@ -11,17 +11,15 @@ func bodyCases() []Case {
 	}
 	big := strings.Repeat("a", 64<<10)
 	return []Case{
-		typed("plain text", "Content-Type: text/plain"), typed("none", "X-Type: none"), typed("empty", "Content-Type:"),
 		typed("multipart", "Content-Type: multipart/form-data; boundary=x"),
 		typed("XML", "Content-Type: application/xml"), typed("octets", "Content-Type: application/octet-stream"),
 		typed("a JSON dialect", "Content-Type: application/merge-patch+json"),
 		typed("JSON text", "Content-Type: text/json"),
-		typed("Latin-1", "Content-Type: application/x-www-form-urlencoded; charset=iso-8859-1"),
 		typed("UTF-16", "Content-Type: application/json; charset=utf-16"),
 		typed("malformed", "Content-Type: application/json;;"), typed("a list", "Content-Type: application/json, text/plain"),
 		{Name: "type: compressed", RawRequest: rawRequest("POST", lockPath, "{}", jsonHeader, "Content-Encoding: gzip"), WantStatus: 415,
 			WantCode: "unsupported_media_type"},
-		{Name: "type: plain text of a read", RawRequest: rawRequest("GET", lockPath, "x", "Content-Type: text/plain"), WantStatus: 415,
+		{Name: "type: XML of a read", RawRequest: rawRequest("GET", lockPath, "x", "Content-Type: text/xml"), WantStatus: 415,
 			WantCode: "unsupported_media_type"},
 		{Name: "body over 64 KiB", RawRequest: formRequest("POST", lockPath, "owner="+big), WantStatus: 413, WantCode: "body_too_large"},
 		{Name: "body over 64 KiB, announced only", RawRequest: rawRequest("POST", lockPath, "owner=a", formHeader,

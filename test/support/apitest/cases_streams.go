@@ -35,7 +35,7 @@ func streamCases() []Case {
 			WantCode: "cross_origin"},
 		{Name: "stream: events to another host", RawRequest: get("/v1/events", "Host: evil.example"), WantStatus: 403,
 			WantCode: "host_not_allowed"},
-		{Name: "stream: hold of another type", RawRequest: rawRequest("POST", holdPath, "ttl=15s", "Content-Type: text/plain"), WantStatus: 415,
+		{Name: "stream: hold of another type", RawRequest: rawRequest("POST", holdPath, "ttl=15s", "Content-Type: text/xml"), WantStatus: 415,
 			WantCode: "unsupported_media_type"},
 	}
 	for _, index := range []string{"-1", "1.5", "x", "", "+5", "01", "9007199254740992"} {
