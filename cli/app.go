@@ -120,13 +120,11 @@ func newRootCommand(inv *invocation) *cobra.Command {
 	for _, name := range []string{"help", "version"} { // too well known to need listing
 		root.Flag(name).Hidden = true
 	}
-	value := &cobra.Command{
-		Use:   "value COMMAND",
-		Short: "Read and write the small values stored with locks",
-		Long:  valueHelp,
-		Args:  root.Args,
-		RunE:  root.RunE,
+	newGroup := func(use, short, long string) *cobra.Command {
+		return &cobra.Command{Use: use, Short: short, Long: long, Args: root.Args, RunE: root.RunE}
 	}
+	value := newGroup("value COMMAND", "Read and write the small values stored with locks", valueHelp)
+	lease := newGroup("lease COMMAND", "Hold a lock across several commands, such as CI steps", leaseHelp)
 	parent := value
 	add := func(command any, use, short, long string) {
 		parent.AddCommand(inv.newCommand(command, &cobra.Command{Use: use, Short: short, Long: long}))
@@ -135,6 +133,10 @@ func newRootCommand(inv *invocation) *cobra.Command {
 	add(&setValueCommand{}, "set NAME VALUE", "Set the value of a lock; - reads it from standard input", "")
 	add(&deleteValueCommand{}, "delete NAME", "Delete the value of a lock", "")
 	add(&listValuesCommand{}, "list", "List the locks that have a value", "")
+	parent = lease
+	add(&acquireLeaseCommand{}, "acquire NAME", "Acquire a lock, and print its fencing token", leaseHelp)
+	add(&renewLeaseCommand{}, "renew NAME", "Restart the lock's TTL, and print its fencing token", "")
+	add(&releaseLeaseCommand{}, "release NAME", "Release the lock, and delete its lease file", "")
 	parent = root
 	add(&serveCommand{}, "serve", "Run a sidecar (by default, a single-node cluster)", serveHelp)
 	add(&devCommand{}, "dev", "Run a local cluster for development", "")
@@ -156,7 +158,7 @@ func newRootCommand(inv *invocation) *cobra.Command {
 		Long:  forgetJobsHelp,
 		Short: "Forget the rounds of a job, so that they may run again",
 	}))
-	root.AddCommand(jobs, value)
+	root.AddCommand(jobs, value, lease)
 	add(&watchCommand{}, "watch", "Stream lock and election events", "")
 	add(&releaseCommand{}, "release [NAME]", "Force-release one or more locks", "")
 	add(&transferElectionLeaderCommand{}, "transfer-leader NAME",

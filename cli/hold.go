@@ -56,8 +56,8 @@ func killSafetyMargin(ttl time.Duration) time.Duration { return max(50*time.Mill
 
 // validate returns an error if a flag is out of range, and fills in the defaults that depend on other flags.
 func (f *holdFlags) validate(inv *invocation) error {
-	if f.Owner != "" && lease.ValidateOwner(f.Owner) != nil {
-		return inv.flagError("owner", "must be at most %d bytes of printable characters", lease.MaxOwnerLen)
+	if err := validateOwner(inv, f.Owner); err != nil {
+		return err
 	}
 	if err := validateRange(inv, "ttl", f.TTL, lease.MinTTL, lease.MaxTTL); err != nil {
 		return err
@@ -71,6 +71,14 @@ func (f *holdFlags) validate(inv *invocation) error {
 	if maxDelay := (f.TTL/2 - killSafetyMargin(f.TTL)).Truncate(time.Millisecond); f.KillAfter < 0 || f.KillAfter > maxDelay {
 		return inv.flagError("kill-after", "%s is not between 0s and %s: the rest of the %s TTL is needed to renew the lease",
 			formatFlagValue(f.KillAfter), formatFlagValue(maxDelay), formatFlagValue(f.TTL))
+	}
+	return nil
+}
+
+// validateOwner returns an error if --owner is set and invalid.
+func validateOwner(inv *invocation, owner string) error {
+	if owner != "" && lease.ValidateOwner(owner) != nil {
+		return inv.flagError("owner", "must be at most %d bytes of printable characters", lease.MaxOwnerLen)
 	}
 	return nil
 }

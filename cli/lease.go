@@ -1,0 +1,163 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"os"
+	"time"
+
+	"github.com/sidelock/sidelock/api"
+	"github.com/sidelock/sidelock/client"
+	"github.com/sidelock/sidelock/lease"
+)
+
+const leaseHelp = `Hold a lock across several processes, such as the steps of a CI job:
+
+  token=$(sidelock lease acquire staging --file job.lease --ttl 30m) || exit
+  sidelock lease renew staging --file job.lease || exit
+  sidelock lease release staging --file job.lease
+
+Nothing renews the lease in the background, and nothing stops your work when it
+expires. If the work is a single command, use sidelock run. Exit codes:
+
+  74   the outcome is unknown
+  75   another client holds the lock
+  76   the lock was lost`
+
+// leaseFlags holds the lock name and the flags that the `lease` commands share.
+type leaseFlags struct {
+	Name string
+	File string `flag:"file" required:"" placeholder:"FILE" help:"File for the secret lease ID, which acquire creates and release deletes. Each job needs its own. Required."`
+	clientFlags
+}
+
+func (l *leaseFlags) setArguments(args []string) { l.Name = args[0] }
+
+func (l *leaseFlags) lockPath() string { return "/v1/locks/" + url.PathEscape(l.Name) }
+
+// renewAndPrintToken restarts the TTL and prints the fencing token.
+func (l *leaseFlags) renewAndPrintToken(ctx context.Context, inv *invocation, cl *client.Client, id string) error {
+	var grant api.LockGrant
+	sentAt := time.Now()
+	if err := cl.Do(ctx, http.MethodPut, l.lockPath(), url.Values{"lease": {id}}, &grant); err != nil {
+		return err
+	}
+	if time.Since(sentAt) >= grant.ValidFor.Duration() {
+		return fmt.Errorf("the renewal took so long that the lock may have expired since; %w", client.ErrOutcomeUnknown)
+	}
+	inv.out.printLine("%d", grant.Token)
+	return nil
+}
+
+// acquireLeaseCommand implements `sidelock lease acquire NAME`.
+type acquireLeaseCommand struct {
+	TTL   time.Duration `flag:"ttl" required:"" placeholder:"TIME" help:"Time after which the lock expires unless it is renewed, up to 24h. Required."`
+	Wait  time.Duration `flag:"wait" placeholder:"TIME" help:"Maximum time to wait for the lock. Default: do not wait."`
+	Owner string        `flag:"owner" placeholder:"TEXT" help:"Owner name shown to other clients. Default: host name."`
+	leaseFlags
+}
+
+// Run stores a new lease ID before it sends the request, so that a grant whose response is lost can be released. It
+// keeps the file unless the lock was certainly not granted.
+func (a *acquireLeaseCommand) Run(ctx context.Context, inv *invocation) error {
+	if err := errors.Join(
+		validateRange(inv, "ttl", a.TTL, lease.MinTTL, lease.MaxTTL),
+		validateRange(inv, "wait", a.Wait, 0, lease.MaxWait),
+		validateOwner(inv, a.Owner),
+	); err != nil {
+		return err
+	}
+	cl, err := a.newClient(inv)
+	if err != nil {
+		return err
+	}
+	id, err := createLeaseFile(a.File, a.Name)
+	if err != nil {
+		return err
+	}
+	params := url.Values{"lease": {id}, "ttl": {a.TTL.String()}, "wait": {a.Wait.String()}}
+	if a.Owner != "" {
+		params.Set("owner", a.Owner)
+	} else if host, err := os.Hostname(); err == nil && lease.ValidateOwner(host) == nil {
+		params.Set("owner", host)
+	}
+	err = cl.Do(ctx, http.MethodPost, a.lockPath(), params, new(api.LockGrant))
+	if err == nil {
+		err = a.renewAndPrintToken(ctx, inv, cl, id) // the grant's validity may have elapsed in the queue
+	} else if !errors.Is(err, client.ErrOutcomeUnknown) && !errors.Is(err, client.ErrUnexpectedResponse) {
+		return a.explainError(inv, errors.Join(err, os.Remove(a.File)), "the lock was not acquired")
+	}
+	return a.explainError(inv, err, "do not start the work, and run `sidelock lease release` with the same file")
+}
+
+// renewLeaseCommand implements `sidelock lease renew NAME`.
+type renewLeaseCommand struct{ leaseFlags }
+
+// Run renews the lease. It never acquires the lock, so success means that the lock has been held without interruption.
+func (r *renewLeaseCommand) Run(ctx context.Context, inv *invocation) error {
+	cl, err := r.newClient(inv)
+	if err != nil {
+		return err
+	}
+	id, releasing, err := readLeaseFile(r.File, r.Name)
+	if err != nil {
+		return err
+	}
+	if releasing {
+		return &exitError{code: ExitLockLost,
+			message: "an earlier release may still take effect; stop the work, and repeat `sidelock lease release`"}
+	}
+	return r.explainError(inv, r.renewAndPrintToken(ctx, inv, cl, id), "do not continue the work")
+}
+
+// releaseLeaseCommand implements `sidelock lease release NAME`.
+type releaseLeaseCommand struct{ leaseFlags }
+
+// Run releases the lock, and deletes the file once the lease has certainly ended.
+func (r *releaseLeaseCommand) Run(ctx context.Context, inv *invocation) error {
+	cl, err := r.newClient(inv)
+	if err != nil {
+		return err
+	}
+	id, _, err := readLeaseFile(r.File, r.Name)
+	if err != nil {
+		return err
+	}
+	if err := markLeaseFileReleasing(r.File); err != nil {
+		return err
+	}
+	err = cl.Do(ctx, http.MethodDelete, r.lockPath(), url.Values{"lease": {id}}, new(api.ReleaseResponse))
+	if err != nil && !errors.Is(err, client.ErrLost) {
+		return r.explainError(inv, err, "the lock may still be held, so repeat this command")
+	}
+	if err := os.Remove(r.File); err != nil {
+		return fmt.Errorf("the lock is no longer held, but its file remains: %w", err)
+	}
+	return r.explainError(inv, err, "nothing was left to release")
+}
+
+// explainError adds an exit code and the consequence for the user to the error of a request. It returns nil if err is nil.
+func (l *leaseFlags) explainError(inv *invocation, err error, consequence string) error {
+	if err == nil {
+		return nil
+	}
+	code, text := ExitFailed, inv.describeError(err)
+	apiErr, rejected := errors.AsType[*client.Error](err)
+	switch {
+	case errors.Is(err, client.ErrOutcomeUnknown):
+		code = ExitOutcomeUnknown
+	case rejected && errors.Is(err, client.ErrHeld):
+		code = ExitLockHeld
+		text = formatName(l.Name) + " is held by another client"
+		if len(apiErr.Holders) > 0 {
+			text = formatName(l.Name) + " is held by " + escapeUnprintable(apiErr.Holders[0].Owner)
+		}
+		consequence = "retry later, or allow more time with --wait"
+	case errors.Is(err, client.ErrLost):
+		code = ExitLockLost
+	}
+	return &exitError{code: code, message: text + "; " + consequence}
+}

@@ -1,0 +1,63 @@
+package cli
+
+import (
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"strings"
+
+	"github.com/sidelock/sidelock/lease"
+)
+
+// A lease file passes a lease from one `sidelock lease` command to the next. Its first line is the lease ID, and its
+// second is the name of the lock. Each attempt to release the lock appends another line.
+
+// createLeaseFile stores a new lease ID in a new private file, and returns the ID. It never reuses a file, because two
+// jobs with one lease ID would both hold the lock.
+func createLeaseFile(path, name string) (string, error) {
+	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if errors.Is(err, fs.ErrExist) {
+		return "", fmt.Errorf("%s exists, and may belong to a job that is still running; "+
+			"use another file, or run `sidelock lease release` if that job has stopped", path)
+	}
+	if err != nil {
+		return "", fmt.Errorf("failed to create the lease file: %w", err)
+	}
+	id := rand.Text()
+	if err := writeAndClose(file, id+"\n"+name+"\n"); err != nil {
+		return "", errors.Join(err, os.Remove(path))
+	}
+	return id, nil
+}
+
+// readLeaseFile returns the lease ID for the named lock, and whether a release may have been sent.
+func readLeaseFile(path, name string) (id string, releasing bool, err error) {
+	content, err := os.ReadFile(path)
+	if err != nil {
+		return "", false, fmt.Errorf("%w; pass the file of a lock that was acquired and has not been released", err)
+	}
+	lines := strings.SplitN(string(content), "\n", 3)
+	if len(lines) < 3 || lease.ValidateLeaseID(lease.ID(lines[0])) != nil || lines[1] != name {
+		return "", false, fmt.Errorf("%s is not a lease file for the lock %s; "+
+			"pass the same name and file as to `sidelock lease acquire`", path, formatName(name))
+	}
+	return lines[0], lines[2] != "", nil
+}
+
+// markLeaseFileReleasing prevents further renewals. A release that seems to have failed may only be delayed, and would then
+// free the lock after a renewal has succeeded.
+func markLeaseFileReleasing(path string) error {
+	file, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND, 0)
+	if err != nil {
+		return fmt.Errorf("the lock was not released, because its file must be writable: %w", err)
+	}
+	return writeAndClose(file, "releasing\n")
+}
+
+// writeAndClose writes text to a file, syncs the file and closes it.
+func writeAndClose(file *os.File, text string) error {
+	_, err := file.WriteString(text)
+	return errors.Join(err, file.Sync(), file.Close())
+}

@@ -1,0 +1,109 @@
+package cli
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+const leaseGrantJSON = `{"name":"a","state":"held","token":7,"ttl_ms":3000,"valid_for_ms":2900}`
+
+// grantLeases makes the sidecar accept every request for the lock a. It returns an unused path for a lease file.
+func (s *fakeSidecar) grantLeases(t *testing.T) string {
+	for _, method := range []string{"POST", "PUT", "DELETE"} {
+		s.on(method+" /v1/locks/a", 200, leaseGrantJSON)
+	}
+	return filepath.Join(t.TempDir(), "lease")
+}
+
+func leaseArgs(verb, file string) []string {
+	args := []string{"lease", verb, "a", "--file", file}
+	if verb == "acquire" {
+		return append(args, "--ttl", "3s")
+	}
+	return args
+}
+
+func TestLeaseAcquire_CreatesPrivateFileFirst_AndNeverReusesIt(t *testing.T) {
+	simulate(t, func(t *testing.T, s *fakeSidecar) {
+		file := s.grantLeases(t)
+		s.onDelayed("POST /v1/locks/a", time.After(5*time.Second), leaseGrantJSON)
+		wantExit := s.start(t, leaseArgs("acquire", file)...)
+		synctest.Wait()
+		if info, err := os.Stat(file); err != nil || info.Size() == 0 || runtime.GOOS != "windows" && info.Mode() != 0o600 {
+			t.Errorf("before the response, the file is %+v, %v; want a private file with the ID", info, err)
+		}
+		if got := wantExit(ExitOK).stdout; got != "7\n" {
+			t.Errorf("printed %q, want only the token", got)
+		}
+		invokeOn(t, s, ExitFailed, leaseArgs("acquire", file)...)
+		invokeOn(t, s, ExitFailed, "lease", "release", "typo", "--file", file)
+		if got := strings.Join(s.requests(), ", "); got != "POST /v1/locks/a, PUT /v1/locks/a" {
+			t.Errorf("got the requests %s, want one acquire and its renewal", got)
+		}
+		invokeOn(t, s, ExitOK, leaseArgs("renew", file)...)
+		invokeOn(t, s, ExitOK, leaseArgs("release", file)...)
+		invokeOn(t, s, ExitFailed, leaseArgs("release", file)...)
+	})
+}
+
+func TestLease_RequestFails_KeepsFileIfLockMayBeBlocked(t *testing.T) {
+	for _, c := range []struct {
+		verb, method, code string
+		status, exit       int
+		keepsFile          bool
+	}{
+		{"acquire", "POST", "lock_held", 423, ExitLockHeld, false},
+		{"acquire", "POST", "wait_timeout", 423, ExitLockHeld, false},
+		{"acquire", "POST", "no_leader", 503, ExitFailed, false},
+		{"acquire", "POST", "outcome_unknown", 504, ExitOutcomeUnknown, true},
+		{"acquire", "PUT", "no_leader", 503, ExitFailed, true},
+		{"renew", "PUT", "lease_ended", 410, ExitLockLost, true},
+		{"renew", "PUT", "outcome_unknown", 504, ExitOutcomeUnknown, true},
+		{"release", "DELETE", "lease_ended", 410, ExitLockLost, false},
+		{"release", "DELETE", "no_leader", 503, ExitFailed, true},
+	} {
+		simulate(t, func(t *testing.T, s *fakeSidecar) {
+			file := s.grantLeases(t)
+			if c.verb != "acquire" {
+				invokeOn(t, s, ExitOK, leaseArgs("acquire", file)...)
+			}
+			s.on(c.method+" /v1/locks/a", c.status, fmt.Sprintf(`{"code":%q,"status":%d}`, c.code, c.status))
+			out := invokeOn(t, s, c.exit, leaseArgs(c.verb, file)...).stdout
+			if _, err := os.Stat(file); (err == nil) != c.keepsFile || out != "" {
+				t.Errorf("%+v: file error %v, output %q", c, err, out)
+			}
+		})
+	}
+}
+
+func TestLeaseRenew_LateResponseOrPendingRelease_Fails(t *testing.T) {
+	simulate(t, func(t *testing.T, s *fakeSidecar) {
+		file := s.grantLeases(t)
+		invokeOn(t, s, ExitOK, leaseArgs("acquire", file)...)
+		s.onDelayed("PUT /v1/locks/a", time.After(3*time.Second), leaseGrantJSON)
+		invokeOn(t, s, ExitOutcomeUnknown, leaseArgs("renew", file)...)
+
+		s.on("DELETE /v1/locks/a", 504, `{"code":"outcome_unknown","status":504}`)
+		invokeOn(t, s, ExitOutcomeUnknown, leaseArgs("release", file)...)
+		s.grantLeases(t)
+		invokeOn(t, s, ExitLockLost, leaseArgs("renew", file)...)
+		invokeOn(t, s, ExitOK, leaseArgs("release", file)...)
+	})
+}
+
+func TestLeaseAcquire_InvalidFlags_CreateNoFile(t *testing.T) {
+	s := newFakeSidecar(t)
+	file := s.grantLeases(t)
+	for _, flags := range []string{"", "--ttl 0s", "--ttl 25h", "--ttl 1m --wait -1s", "--ttl 1m --owner \x01"} {
+		invokeOn(t, s, ExitUsage, append([]string{"lease", "acquire", "a", "--file", file}, strings.Fields(flags)...)...)
+		if _, err := os.Stat(file); err == nil {
+			t.Fatalf("%q: the file was created", flags)
+		}
+	}
+}
