@@ -1,8 +1,9 @@
-// Collections: the locks, elections, jobs or values of the cluster. The API can neither count nor search them, so the
-// page loads them in full, up to a limit.
+// Collections: the locks, elections, jobs, values or leases of the cluster. The API can neither count nor search them,
+// so the page loads them in full, up to a limit.
 
 import { apiKey, getJSON } from './api.js';
 import { readOptions } from './cluster.js';
+import { numberDuplicates } from './dom.js';
 import { isValidName } from './format.js';
 import { createPoller } from './poller.js';
 
@@ -14,9 +15,12 @@ const backgroundSlowdown = 4; // applies while only the navigation shows the col
 /** Data that is older than this many ms is not labeled live. */
 export const staleThreshold = 4000;
 
+/** Reports whether any name of an item has a prefix. The empty prefix also matches a lease without names. */
+export const hasPrefix = (item, prefix) => !prefix || item.names.some((name) => name.startsWith(prefix));
+
 /**
- * Loads the items of each endpoint that have a prefix, sorted by name. Each item gains a `kind`, a unique `key` and
- * the time `receivedAt`.
+ * Loads the items of each endpoint that have a prefix, sorted by `key`. Each item gains a `kind`, the time `receivedAt`
+ * and, unless `pick` provides them, a list of `names` and a `key`. Keys are then made unique.
  */
 async function load(endpoints, prefix) {
   const options = await readOptions();
@@ -28,14 +32,16 @@ async function load(endpoints, prefix) {
         await getJSON(path, { ...options, ...params, prefix, after, page_size: pageSize });
       const receivedAt = performance.now();
       result.items.push(...body[field].map((item) =>
-        Object.assign(pick(item), { kind, key: `${item.name}\n${kind}`, receivedAt })));
+        ({ names: [item.name], key: `${item.name}\n${kind}`, ...pick(item), kind, receivedAt })));
       result.bytes += size;
       result.staleness = Math.max(result.staleness, staleness ?? 0);
       after = body.next;
     }
     result.complete &&= after === null;
   }
-  if (endpoints.length > 1) result.items.sort(byKey);
+  result.items = numberDuplicates(result.items, (item) => item.key);
+  for (const item of result.items) if (item.ordinal > 0) item.key += `\n${item.ordinal}`;
+  result.items.sort(byKey);
   result.duration = performance.now() - result.startedAt;
   return result;
 }
@@ -51,7 +57,7 @@ async function loadScope(endpoints, all, { prefix, search }) {
   const start = search.startsWith(prefix) ? search : prefix + search;
   if (scoped.complete || !search || !isValidName(start)) return scoped;
   const found = await load(endpoints, start);
-  const items = [...new Map([...scoped.items, ...found.items].map((item) => [item.key, item])).values()];
+  const items = [...scoped.items.filter((item) => !hasPrefix(item, start)), ...found.items];
   return { ...scoped, items: items.sort(byKey), bytes: scoped.bytes + found.bytes };
 }
 

@@ -1,6 +1,7 @@
 // The parts that all list views share: counts, breadcrumbs, filters, ordering and pagination.
 
 import { apiKey } from './api.js';
+import { hasPrefix } from './collection.js';
 import { byID, el, keyedList, setText, setVisible } from './dom.js';
 import {
   capitalize, createMatcher, formatCount, formatDuration, formatNumber, maxListedHolders, pluralize,
@@ -56,8 +57,8 @@ function searchItems(view, items) {
   const matches = createMatcher(route.search);
   const result = { found: [], undecided: 0 };
   for (const item of items) {
-    if (!item.name.startsWith(route.prefix)) continue;
-    if (matches(item.name, ...view.owners(item))) result.found.push(item);
+    if (!hasPrefix(item, route.prefix)) continue;
+    if (matches(...item.names, ...view.owners(item))) result.found.push(item);
     else if (view.omitsOwners?.(item)) result.undecided++;
   }
   return result;

@@ -4,7 +4,7 @@
 import { el, withBreakPoints } from './dom.js';
 import { isValidName } from './format.js';
 
-export const viewNames = ['locks', 'elections', 'jobs', 'values', 'cluster', 'timeline'];
+export const viewNames = ['locks', 'elections', 'jobs', 'values', 'leases', 'cluster', 'timeline'];
 
 const parameters = ['view', 'prefix', 'search', 'filter', 'page', 'range', 'until', 'lock', 'election'];
 

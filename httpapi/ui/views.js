@@ -2,11 +2,13 @@
 
 import { countHolders, holdersOf, maxListedHolders } from './format.js';
 import { createJobRow, isFailing, isOverdue } from './jobs.js';
+import { createLeaseRow, toLeaseItem } from './leases.js';
 import { createElectionRow, createLockRow, createTable, createValueRow } from './tables.js';
 import { renderTimelines } from './timelineview.js';
 
 const locks = { path: 'v1/locks', field: 'locks', kind: 'lock' };
 const elections = { path: 'v1/elections', field: 'elections', kind: 'election' };
+const leases = { path: 'v1/leases', field: 'leases', kind: 'lease', pick: toLeaseItem };
 const jobs = { path: 'v1/rounds', field: 'locks', kind: 'lock' };
 // The contents of values may be large or confidential, so they are dropped on arrival.
 const values = { path: 'v1/values', field: 'values', kind: 'lock', pick: ({ value, value_base64, ...rest }) => rest };
@@ -62,6 +64,20 @@ export const listViews = {
     filters: [],
     emptyHint: 'A value appears here once a client has stored one under the name of a lock.',
     render: createTable('value-rows', createValueRow),
+  },
+  leases: {
+    noun: 'lease',
+    endpoints: [leases],
+    loadOnDemand: true, // nearly every lock has its own lease, so a count would double the load on the sidecar
+    ungrouped: true,
+    owners: (lease) => [lease.owner],
+    rank: () => 0,
+    filters: [
+      { id: 'explicit', label: 'explicit', test: (lease) => lease.explicit },
+      { id: 'implicit', label: 'implicit', test: (lease) => !lease.explicit },
+    ],
+    emptyHint: 'A lease appears here once a client creates one, acquires a lock or joins an election.',
+    render: createTable('lease-rows', createLeaseRow),
   },
   timeline: {
     noun: 'name',

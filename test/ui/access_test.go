@@ -42,7 +42,7 @@ func (p *page) awaitUnknownStatus() {
 	p.awaitEqual("document.querySelector('#health').dataset.severity", "unknown")
 	p.awaitText("#health-details", "last known state: Healthy")
 	p.awaitEqual("document.querySelector('#dots li').dataset.health", "unknown")
-	p.awaitTexts("#navigation a", "Locks ?", "Elections ?", "Jobs ?", "Values ?", "Cluster ?", "Timeline")
+	p.awaitTexts("#navigation a", "Locks ?", "Elections ?", "Jobs ?", "Values ?", "Leases", "Cluster ?", "Timeline")
 }
 
 func TestAccess_PrefixOutsideKey_ShowsError(t *testing.T) {

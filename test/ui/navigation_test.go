@@ -24,7 +24,7 @@ func TestNavigation_EachView_ShowsCountAndContents(t *testing.T) {
 	t.Parallel()
 	n := testcluster.Start(t, 1).Nodes[0]
 	p := openPage(t, n)
-	p.awaitTexts("#navigation a", "Locks 0", "Elections 0", "Jobs 0", "Values 0", "Cluster 1", "Timeline")
+	p.awaitTexts("#navigation a", "Locks 0", "Elections 0", "Jobs 0", "Values 0", "Leases", "Cluster 1", "Timeline")
 
 	acquire(t, n, "a", "b", "c", "d")
 	for _, name := range []string{"e", "f"} {
@@ -34,7 +34,7 @@ func TestNavigation_EachView_ShowsCountAndContents(t *testing.T) {
 		runJob(t, n, name, "cron", "1h", 0)
 	}
 	n.Put("/v1/values/a", "value", "confidential").Want(t, 200)
-	p.awaitTexts("#navigation a", "Locks 4", "Elections 2 2 without a standby", "Jobs 3", "Values 1", "Cluster 1", "Timeline")
+	p.awaitTexts("#navigation a", "Locks 4", "Elections 2 2 without a standby", "Jobs 3", "Values 1", "Leases", "Cluster 1", "Timeline")
 
 	for view, names := range map[string]string{
 		"locks": "a b c d", "elections": "e f", "jobs": "g h i", "values": "a", "timeline": "a b c d e f g h i",
@@ -55,7 +55,7 @@ func TestNavigation_SidecarDown_CountsAreUnknown(t *testing.T) {
 	p := openPage(t, n, sidecarDownErrors...)
 	p.awaitTexts("#nav-locks", "Locks 0")
 	n.Kill()
-	p.awaitTexts("#navigation a", "Locks ?", "Elections ?", "Jobs ?", "Values ?", "Cluster ?", "Timeline")
+	p.awaitTexts("#navigation a", "Locks ?", "Elections ?", "Jobs ?", "Values ?", "Leases", "Cluster ?", "Timeline")
 	p.showView("timeline")
 	p.awaitText("#list-empty", "could not be loaded")
 }

@@ -72,7 +72,7 @@ func TestPictures(t *testing.T) {
 
 	// Every view fits on a small phone.
 	p.do(chromedp.EmulateViewport(360, 740))
-	for _, view := range []string{"locks", "elections", "jobs", "values", "cluster", "timeline"} {
+	for _, view := range []string{"locks", "elections", "jobs", "values", "leases", "cluster", "timeline"} {
 		p.showView(view)
 		p.awaitCondition("[...document.querySelectorAll('main tbody tr, main .line')].some(e => e.checkVisibility())")
 		p.awaitCondition(`[...document.querySelectorAll('.tabs a, main a, main td, main input')]

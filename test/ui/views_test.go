@@ -1,6 +1,7 @@
 package ui
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/chromedp/chromedp"
@@ -45,4 +46,35 @@ func (p *page) awaitQuorumLossLayout() {
 	p.do(chromedp.EmulateViewport(1280, 800))
 	p.awaitText("#health-details li a[href$='quorum-loss.md']", "quorum-loss.md")
 	p.awaitCondition("document.querySelector('.top').offsetHeight === document.querySelector('#nav-locks').offsetHeight")
+}
+
+func TestLeases_AreListedWithoutIDs(t *testing.T) {
+	t.Parallel()
+	n := testcluster.Start(t, 1).Nodes[0]
+	id := n.Post("/v1/leases", "owner", "batch", "ttl", "1h").Want(t, 201).Body.Lease
+	for _, name := range strings.Fields("d1 d2 d3 d4 d5 d6 d7") {
+		n.Post("/v1/locks/"+name, "lease", id).Want(t, 201)
+	}
+	for range 2 { // leases that look alike still get a row each
+		n.Post("/v1/leases", "owner", "<i>idle", "ttl", "1h").Want(t, 201)
+		n.Post("/v1/elections/boss", "owner", "web", "ttl", "1h").Want(t, 201)
+	}
+	p := openPage(t, n)
+	p.showView("leases")
+	p.awaitTexts("#lease-rows th", "<i>idle", "<i>idle", "batch", "web", "web")
+	p.awaitText("#lease-rows", "none", "and 2 more", "boss leader", "boss standby")
+	if strings.Contains(mustEvaluate[string](p, "document.documentElement.outerHTML"), id) {
+		t.Error("the page contains a lease ID")
+	}
+	p.click("#filters [data-filter=implicit]")
+	p.awaitTexts("#lease-rows th", "web", "web")
+	p.click("#lease-rows a")
+	p.awaitText("#detail", "boss")
+
+	for _, query := range []string{"search=d7", "search=batch", "prefix=d"} {
+		p.visit("?view=leases&" + query)
+		p.awaitTexts("#lease-rows th", "batch")
+	}
+	n.Delete("/v1/leases/"+id).Want(t, 200)
+	p.awaitText("#list-empty", "No leases")
 }
