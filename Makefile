@@ -70,7 +70,7 @@ race: ## run the concurrent packages under the race detector
 
 lint: ## check formatting and go.mod files, and run actionlint and golangci-lint
 	@files=$$(gofmt -l .) && test -z "$$files" || { echo "run gofmt on: $$files"; exit 1; }
-	for module in . $(TEST_MODULES) test/kubernetes/lease tools/mod tools/mod/*/; do go -C $$module mod tidy -diff || exit; done
+	for module in . $(TEST_MODULES) test/kubernetes/lease test/openapi/testdata tools/mod tools/mod/*/; do go -C $$module mod tidy -diff || exit; done
 	go tool -modfile=tools/mod/actionlint/go.mod actionlint -shellcheck= -pyflakes=
 	lint=$(LINT) && for module in . $(TEST_MODULES); do (cd $$module && "$$lint" run) || exit; done
 	lint=$(LINT) && for os in darwin windows; do \

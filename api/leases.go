@@ -40,8 +40,8 @@ type LeaseSummary struct {
 	Claims
 }
 
-// LeaseReleaseResponse is the response to releasing a lease.
-type LeaseReleaseResponse struct {
+// ReleaseLeaseResponse is the response to releasing a lease.
+type ReleaseLeaseResponse struct {
 	Lease string `json:"lease"`
 	State string `json:"state"` // always "released"
 }

@@ -85,8 +85,8 @@ const (
 	CodeOutcomeUnknown       = "outcome_unknown" // retry the request with the same lease ID
 )
 
-// IndexResponse is the response to GET /.
-type IndexResponse struct {
+// EndpointList is the response to GET /.
+type EndpointList struct {
 	Service   string     `json:"service"` // always "sidelock"
 	Version   string     `json:"version"`
 	Node      string     `json:"node"`

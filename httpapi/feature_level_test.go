@@ -19,7 +19,7 @@ import (
 // listedEndpoints returns the endpoints that the index page lists.
 func listedEndpoints(t *testing.T, handler http.Handler) []api.Endpoint {
 	t.Helper()
-	var index api.IndexResponse
+	var index api.EndpointList
 	if err := json.NewDecoder(doRequest(t, handler, formRequest("GET", "/", "")).Body).Decode(&index); err != nil {
 		t.Fatal(err)
 	}

@@ -19,7 +19,7 @@ func serveEndpointList(c *gin.Context) {
 		sendData(c, http.StatusSeeOther, nil, nil)
 		return
 	}
-	sendJSON(c, http.StatusOK, &api.IndexResponse{
+	sendJSON(c, http.StatusOK, &api.EndpointList{
 		Service: "sidelock",
 		Version: req.api.config.Version,
 		Node:    req.api.nodeName[0],

@@ -108,12 +108,8 @@ func yesNo(b bool) string {
 func (p *page) writeRequestBody(content *node) {
 	p.block("**Request body**")
 	p.paragraph(describeContent(content) + ".")
-	var written []*node
 	for _, media := range content.childNodes() {
-		if schema := media.get("schema").resolve(); !slices.Contains(written, schema) {
-			p.writeFields(schema)
-			written = append(written, schema)
-		}
+		p.writeFields(media.get("schema").resolve())
 	}
 	p.writeExamples("Example request body", content)
 }

@@ -25,6 +25,12 @@ paths:
         '400':
           description: bad
           content: {application/problem+json: {schema: {$ref: '#/components/schemas/Problem'}}}
+        '410':
+          description: gone
+          content:
+            application/problem+json:
+              schema: {$ref: '#/components/schemas/Problem'}
+              x-refinement: {properties: {code: {x-extensible-enum: [gone]}}}
   /text:
     get:
       operationId: text
@@ -41,6 +47,19 @@ func newResponse(status int, contentType, body string, headers ...string) *http.
 		r.Header.Set(headers[i], headers[i+1])
 	}
 	return r
+}
+
+func TestCheck_EnforcesErrorRefinement(t *testing.T) {
+	c, err := openapicheck.New([]byte(spec))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for code, valid := range map[string]bool{"gone": true, "other": false} {
+		resp := newResponse(http.StatusGone, "application/problem+json", `{"code":"`+code+`"}`)
+		if err := c.Check(httptest.NewRequest(http.MethodGet, "/things/a", nil), resp); (err == nil) != valid {
+			t.Errorf("code %s: error = %v, want valid = %v", code, err, valid)
+		}
+	}
 }
 
 func TestCheck_DetectsSpecViolations(t *testing.T) {
