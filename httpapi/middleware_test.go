@@ -46,19 +46,21 @@ func TestAdmit_OverRequestLimit_ShortensWait(t *testing.T) {
 	}
 }
 
-func TestReleaseLease_OutlivesItsClient(t *testing.T) {
+func TestLeaseRequest_OutlivesItsClient(t *testing.T) {
 	client, disconnect := context.WithCancel(t.Context())
 	defer disconnect()
 	node := newFakeNode()
 	node.do = func(ctx context.Context, c lease.Command) (locks.TimedResult, error) {
 		if disconnect(); ctx.Err() != nil {
-			t.Error("the disconnect canceled the command, which keeps its result from the audit log")
+			t.Error("the disconnect canceled the command")
 		}
 		return grantedResult(c), nil
 	}
 	h := httpapi.New(httpapi.Config{Node: node}).Handler()
-	doRequest(t, h, formRequest("DELETE", "/v1/leases/"+clientLeaseID, "").WithContext(client))
-	node.lastCommand(t)
+	for _, method := range []string{"PUT", "DELETE"} {
+		doRequest(t, h, formRequest(method, "/v1/leases/"+clientLeaseID, "").WithContext(client))
+		node.lastCommand(t)
+	}
 }
 
 func TestAdmit_ThrottledRenewal_WaitsWithItsSlot(t *testing.T) {

@@ -86,7 +86,7 @@ func (c *codec) result(r *Result) {
 		c.extensionFields()
 	})
 	restored := r.ValueOutcome != RestoreAbsent || r.RoundsOutcome != RestoreAbsent
-	has := c.extensionFields(restored, len(r.ReleasedClaims) > 0, r.ClaimsIndex != 0, len(r.LeaderTokens) > 0)
+	has := c.extensionFields(restored, len(r.ReleasedClaims) > 0, r.ClaimsIndex != 0, len(r.Leaderships) > 0)
 	if has&1 != 0 {
 		codecByte(c, &r.ValueOutcome)
 		codecByte(c, &r.RoundsOutcome)
@@ -98,7 +98,7 @@ func (c *codec) result(r *Result) {
 		codecUvarint(c, &r.ClaimsIndex)
 	}
 	if has&8 != 0 {
-		codecList(c, &r.LeaderTokens, func(t *Token) { codecUvarint(c, t) })
+		c.claimList(&r.Leaderships)
 	}
 }
 

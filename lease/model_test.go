@@ -589,8 +589,8 @@ func diffResults(got, want *Result) string {
 		return "kept"
 	case got.RemainingTTL != want.RemainingTTL || got.MaxTimeUntilFree != want.MaxTimeUntilFree:
 		return "remaining"
-	case !slices.Equal(got.LeaderTokens, want.LeaderTokens):
-		return "leader tokens"
+	case !slices.Equal(got.Leaderships, want.Leaderships):
+		return "leaderships"
 	}
 	return ""
 }

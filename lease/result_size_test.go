@@ -97,7 +97,7 @@ func TestQuery_MaxBytes_ReturnsWholeResultOrOnlyItsIndex(t *testing.T) {
 }
 
 func TestRenewLease_LargestLease_HasSmallResult(t *testing.T) {
-	for kind, limit := range map[ResourceKind]int{KindLock: 100, KindElection: SmallResultBytes / 2} {
+	for kind, limit := range map[ResourceKind]int{KindLock: 100, KindElection: SmallResultBytes} {
 		r := newFixture(t)
 		creation := create("a", metadata(MetadataPair{"k", strings.Repeat("x", MaxMetadataBytes-1)}))
 		r.want(r.do(creation), OK)

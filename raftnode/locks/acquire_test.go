@@ -141,3 +141,32 @@ func TestHold_ClosedDuringOutage_KeepsTTLOnlyIfGrantWasDelivered(t *testing.T) {
 		})
 	}
 }
+
+// IsLeader may have returned the deadline.
+func TestHold_LeaderClosedBeforeDelivery_KeepsTTL(t *testing.T) {
+	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
+		c := acquireCmd(lease.KindElection, "e", "a")
+		c.TTL = time.Hour
+		h, _, _ := s.Hold(t.Context(), c, -1)
+		h.Close(CloseOptions{})
+		wantLeaseAfterOutage(t, g, c.Lease, lease.OK)
+	})
+}
+
+func TestAcquire_ChosenIDAndBrokenConnection_KeepsTTL(t *testing.T) {
+	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
+		c := acquireCmd(lease.KindLock, "l", "a")
+		c.TTL, c.SpecifiedFields = time.Hour, lease.FieldLease
+		ctx, cancel := context.WithCancelCause(t.Context())
+		defer cancel(nil)
+		g.beforeResponse = func(c *lease.Command) {
+			if c.Op == lease.OpAcquire {
+				cancel(ErrRetryableCancel)
+			}
+		}
+		if _, err := s.Acquire(ctx, c, 0); !isOutcomeUnknown(err) {
+			t.Fatalf("got %v, want an unknown outcome", err)
+		}
+		wantLeaseAfterOutage(t, g, c.Lease, lease.OK)
+	})
+}

@@ -1,6 +1,7 @@
 package locks
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -241,37 +242,19 @@ func (s *Service) updateElectionCache(ctx context.Context, c *lease.Command, out
 		s.watchElectionLeadership(budget.CallerFrom(ctx), candidate{name, c.Lease}, token)
 	}
 	switch {
-	case len(out.LeaderTokens) > 0:
-		names := s.lookupElectionNames(ctx, out)
-		for _, token := range out.LeaderTokens {
-			if name, known := names[token]; known {
-				record(name, token)
+	case len(out.Leaderships) > 0:
+		known := s.cfg.ElectionCache.namesByToken(c.Lease)
+		for _, lead := range out.Leaderships {
+			if name := cmp.Or(lead.Name, known[lead.Token]); name != "" {
+				record(name, lead.Token)
 			}
 		}
-		out.ValidFor = s.timeUntilDeadline(out.safeDeadline)
 	case c.Kind != lease.KindElection || c.Op != lease.OpAcquire && c.Op != lease.OpRenew:
 	case out.Code == lease.OK && out.State == lease.ClaimHolding:
 		record(c.Name, out.Token)
 	case out.Code == lease.LeaseEnded || out.Code == lease.NotHolder:
 		s.cfg.ElectionCache.invalidate(c.Name, c.Lease, s.cfg.BootTime())
 	}
-}
-
-// lookupElectionNames returns the names that belong to the tokens of a lease renewal. It reads the lease only if one of them
-// is new to this sidecar. That read must not put the renewal at risk, so if it is slow, the name is left to the next one.
-func (s *Service) lookupElectionNames(ctx context.Context, renewal *TimedResult) map[lease.Token]string {
-	names := s.cfg.ElectionCache.namesByToken(renewal.Lease)
-	if !slices.ContainsFunc(renewal.LeaderTokens, func(token lease.Token) bool { return names[token] == "" }) {
-		return names
-	}
-	ctx, cancel := context.WithTimeout(ctx, renewal.ValidFor/10)
-	defer cancel()
-	if result, _, err := s.Query(ctx, lease.Query{Type: lease.QueryLease, Lease: renewal.Lease}, Linearizable); err == nil {
-		for _, cl := range result.Lease.Claims {
-			names[cl.Token] = cl.Name
-		}
-	}
-	return names
 }
 
 // namesByToken returns the elections that a lease is known to lead.

@@ -240,22 +240,22 @@ func TestElectionCache_Requests_DoNotScanAllLeaderships(t *testing.T) {
 	}
 }
 
-func TestIsLeader_StandbyOnlyRenewsItsLease_ReadsNameOnce(t *testing.T) {
+func TestIsLeader_OnlyLeaseIsRenewed_ReportsEveryLeadership(t *testing.T) {
 	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
-		leader, standby := acquireCmd(lease.KindElection, "e", "leader"), acquireCmd(lease.KindElection, "e", "standby")
-		standby.Wait = true
-		for _, c := range []lease.Command{leader, standby, releaseCmd(leader)} {
+		c := acquireCmd(lease.KindElection, "", "a")
+		g.applyFromOtherSidecar(lease.Command{Op: lease.OpCreateLease, Lease: c.Lease, Owner: c.Owner, TTL: c.TTL})
+		var names []string
+		for i := range 20 { // more than one result names
+			c.Name = fmt.Sprintf("%0*d", lease.MaxNameLen, i)
+			names = append(names, c.Name)
 			g.applyFromOtherSidecar(c)
-		}
-		for range 3 {
-			out, err := s.Do(t.Context(), lease.Command{Op: lease.OpRenewLease, Lease: standby.Lease})
-			if _, validFor, leading := s.IsLeader("e"); err != nil || !leading || validFor != out.ValidFor {
-				t.Fatalf("leading %v for %v after the renewal %+v, %v", leading, validFor, out, err)
+			out, err := s.Do(t.Context(), lease.Command{Op: lease.OpRenewLease, Lease: c.Lease})
+			for j, name := range names {
+				if _, validFor, leading := s.IsLeader(name); err != nil || !leading || validFor != out.ValidFor {
+					t.Fatalf("renewal %d, election %d: leading %v for %v, want %v: %v", i, j, leading, validFor, out.ValidFor, err)
+				}
 			}
-			time.Sleep(standby.TTL / 2)
-		}
-		if reads := g.reads.Load(); reads != 1 {
-			t.Errorf("got %d reads, want 1", reads)
+			time.Sleep(c.TTL / 3)
 		}
 	})
 }

@@ -24,7 +24,6 @@ type fakeCluster struct {
 	watchers   *replica.Watchers
 	watches    int // number of active watches
 	hasReplica bool
-	reads      atomic.Int64
 
 	down           atomic.Bool            // if set, no command reaches the state machine
 	loseRequests   atomic.Bool            // like down, but the outcome is unknown to the sidecar
@@ -106,7 +105,6 @@ func (fc *fakeCluster) propose(cluster string, c *lease.Command) (lease.Result, 
 func (fc *fakeCluster) ReadLinearizable(_ context.Context, q lease.Query) (lease.QueryResult, error) {
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
-	fc.reads.Add(1)
 	return fc.state.Query(q), nil
 }
 
