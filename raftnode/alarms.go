@@ -117,6 +117,9 @@ func (n *Node) checkDataDir() {
 	if n.isDiskStalled() { // checking the directory could hang too
 		alarms.Raise(alarm.DiskStalled, fmt.Sprintf("the disk containing %s is stalled; check it, and thaw its file system "+
 			"if it is frozen. This node exits if a write blocks for %v", n.cfg.DataDir, store.StallTimeout))
+		if n.replica.IsRaftLeader() { // it has nobody to hand over to
+			n.raiseSlowDiskAlarm()
+		}
 		return
 	}
 	alarms.Clear(alarm.DiskStalled)
@@ -125,6 +128,13 @@ func (n *Node) checkDataDir() {
 	} else {
 		alarms.Clear(alarm.DataDirMissing)
 	}
+}
+
+// raiseSlowDiskAlarm reports that this node's disk has delayed the cluster. The alarm outlasts the write, so that the
+// cluster does not look healthy between two slow writes, and so that the leadership does not come right back.
+func (n *Node) raiseSlowDiskAlarm() {
+	n.deps.Alarms.RaiseFor(alarm.DiskSlow, alarm.RecurrenceWindow, fmt.Sprintf("the disk containing %s was slow while this "+
+		"node was the Raft leader; check its latency and its I/O limits", n.cfg.DataDir))
 }
 
 // isDiskStalled reports whether a log write has been in progress for diskStallTimeout, counting only the time since

@@ -27,6 +27,7 @@ func TestCommit_LeaderSyncsLast_WaitsForSync(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
 		slow, latency := tc.hosts[0], time.Millisecond
 		tc.makeLeaderWithSimDisk(slow, &latency)
+		tc.hosts[2].stop() // otherwise the leader would hand over
 		latency = 3 * time.Second
 		index, status := slow.runningNode().replica.LastCommandIndex(), slow.runningNode().Status()
 		result := make(chan locks.TimedResult, 1)
@@ -43,7 +44,7 @@ func TestCommit_LeaderSyncsLast_WaitsForSync(t *testing.T) {
 			t.Errorf("got a response before the sync: %+v", out)
 		default:
 		}
-		for _, h := range tc.hosts {
+		for _, h := range tc.hosts[:2] {
 			if h.runningNode().replica.LastCommandIndex() != index {
 				t.Errorf("%s has applied the entry before the sync", h.name)
 			}
@@ -113,10 +114,10 @@ func TestTransfer_LeaderSyncsSlowly_NextLeaderStays(t *testing.T) {
 			t.Fatal(err)
 		}
 		next := tc.hosts[1].runningNode().replica.Instance()
-		tc.eventually(time.Second, "the other node leads", next.IsRaftLeader)
+		tc.eventually(time.Second, "the other node leads", next.InLeaderState)
 		term := next.Raft.CurrentTerm()
 		tc.sleep(latency)
-		if !next.IsRaftLeader() || next.Raft.CurrentTerm() != term {
+		if !next.InLeaderState() || next.Raft.CurrentTerm() != term {
 			t.Errorf("term %d became %d", term, next.Raft.CurrentTerm())
 		}
 	})

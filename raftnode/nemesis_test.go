@@ -216,7 +216,7 @@ func (nem *nemesis) injectFault() string {
 		leader.kill()
 		return "leader killed"
 	case 10:
-		if n := leader.runningNode(); n.replica.Instance() != nil && n.replica.Instance().IsRaftLeader() {
+		if n := leader.runningNode(); n.replica.Instance() != nil && n.replica.Instance().InLeaderState() {
 			n.replica.Instance().Raft.LeadershipTransfer()
 		}
 		return "leadership moved"

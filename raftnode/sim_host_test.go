@@ -161,7 +161,7 @@ func (s *simulation) watchConfigurations() {
 			}
 			if !slices.Equal(s.latestConfigs[b.name].Servers, c.Servers) {
 				s.latestConfigs[b.name] = c
-				if n.replica.Instance().IsRaftLeader() && !b.rolledBack {
+				if n.replica.Instance().InLeaderState() && !b.rolledBack {
 					s.configOrigins[fmt.Sprint(c.Servers)] = configOrigin{time.Now(), s.recentlyReachable()}
 					s.trace = append(s.trace, fmt.Sprintf("%9.3f %s has the configuration %s, alive %d", time.Since(s.startedAt).Seconds(),
 						b.name, s.formatConfig(c), len(s.recentlyReachable())))

@@ -133,7 +133,7 @@ func TestExpiry_LateHeartbeatBeforeNewLeaderIsReady_IsNotEarly(t *testing.T) {
 		}
 		member := next.runningNode().replica.Instance()
 		member.Transport.StartElection()
-		tc.eventually(time.Second, "another node is elected", member.IsRaftLeader)
+		tc.eventually(time.Second, "another node is elected", member.InLeaderState)
 		tc.sleep(10 * time.Millisecond)
 		former.sendHeartbeat(term, 0)
 		tc.eventually(time.Second, "it is ready", func() bool { return next.runningNode().replica.ActiveLeaderTerm() != nil })

@@ -14,6 +14,7 @@ const (
 	AuthFileReloadFailed        Type = "auth_file_reload_failed"
 	CertificateExpired          Type = "certificate_expired"
 	DataDirMissing              Type = "data_dir_missing"
+	DiskSlow                    Type = "disk_slow"
 	DiskStalled                 Type = "disk_stalled"
 	LeaderInitFailed            Type = "leader_init_failed"
 	PeerCredentialsReloadFailed Type = "peer_credentials_reload_failed"
@@ -40,7 +41,7 @@ const (
 
 var (
 	degradingTypes = []Type{APICertificateReloadFailed, APIClientCAReloadFailed, AuditLogUnwritable, AuthFileReloadFailed,
-		CertificateExpired, DataDirMissing, DiskStalled, LeaderInitFailed, PeerCredentialsReloadFailed,
+		CertificateExpired, DataDirMissing, DiskSlow, DiskStalled, LeaderInitFailed, PeerCredentialsReloadFailed,
 		RoundsFull, SplitBrain, ValuesFull}
 	advisoryTypes = []Type{AdminSocketUnavailable, APIKeyExpiring, AuditRecordsDropped, CertificateExpiring,
 		ClientConnLimitReached, IncompatibleLeader, JoinLookupFailed, LogLinesDropped, MemberUnhealthy,

@@ -32,6 +32,7 @@ type rpcInbox struct {
 	logWriteStarted       chan struct{} // signaled when a StoreLogs call starts
 	appendReceived        chan struct{} // signaled when an AppendEntries request arrives
 	snapshotBytesReceived atomic.Int64  // bytes received of the snapshot being installed
+	latestLeader          atomic.Pointer[termLeader]
 	wg                    sync.WaitGroup
 }
 
@@ -71,7 +72,7 @@ func (in *rpcInbox) dispatchLoop() {
 		select {
 		case rpc := <-in.receivedRPCs:
 			in.observeClusterTime(rpc.Command)
-			in.signalIfAppend(rpc.Command)
+			in.observeLeader(rpc.Command)
 			if req, ok := rpc.Command.(*raft.RequestPreVoteRequest); ok && req.Term == 0 { // from probePeer
 				rpc.Respond(in.probeResponse(), nil)
 			} else if !in.ackHeartbeatDuringLogWrite(rpc) {
@@ -95,13 +96,26 @@ func (in *rpcInbox) dispatchLoop() {
 	}
 }
 
-// signalIfAppend signals appendReceived if command is an AppendEntries request.
-func (in *rpcInbox) signalIfAppend(command any) {
-	if _, ok := command.(*raft.AppendEntriesRequest); ok {
-		select {
-		case in.appendReceived <- struct{}{}:
-		default:
+type termLeader struct {
+	id   raft.ServerID
+	term uint64
+}
+
+// observeLeader records the sender of an AppendEntries request, and signals appendReceived. It ignores other requests.
+func (in *rpcInbox) observeLeader(command any) {
+	req, ok := command.(*raft.AppendEntriesRequest)
+	if !ok {
+		return
+	}
+	if last := in.latestLeader.Load(); last == nil || req.Term > last.term {
+		in.latestLeader.Store(&termLeader{raft.ServerID(req.ID), req.Term})
+		if in.cfg.OnNewLeader != nil {
+			in.cfg.OnNewLeader()
 		}
+	}
+	select {
+	case in.appendReceived <- struct{}{}:
+	default:
 	}
 }
 

@@ -111,6 +111,8 @@ type Config struct {
 
 	// OnLeaderDown, if not nil, is called when LeaderDown becomes true. It must not block.
 	OnLeaderDown func()
+	// OnNewLeader, if not nil, is called when the first AppendEntries request of a term arrives. It must not block.
+	OnNewLeader func()
 
 	// LeaderSilenceTimeout is how long the Raft leader may send nothing before this node probes it. If the leader is
 	// still silent after another LeaderProbeTimeout, LeaderDown becomes true. Zero disables the check.
@@ -211,6 +213,15 @@ func (t *Transport) BindRaft(v RaftView) {
 	case t.inbox.raftBound <- struct{}{}:
 	default:
 	}
+}
+
+// LaterLeader returns the sender and the term of the latest AppendEntries request if raft has not reached that term yet,
+// for example because it is waiting for the disk. Otherwise it returns zero values.
+func (t *Transport) LaterLeader() (id raft.ServerID, term uint64) {
+	if l, v := t.inbox.latestLeader.Load(), t.raftView(); l != nil && v != nil && l.term > v.CurrentTerm() {
+		return l.id, l.term
+	}
+	return "", 0
 }
 
 // RemovePeer discards the state and the idle connections of a peer that has left the Raft configuration. It closes the

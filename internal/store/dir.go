@@ -60,6 +60,7 @@ type Dir struct {
 	membership   Membership
 
 	// lastSnapshotMillis is the Unix time in the most recently generated snapshot ID. It is guarded by membershipMu.
+	snapshotIndex      atomic.Uint64 // of the newest snapshot
 	lastSnapshotMillis int64
 }
 

@@ -25,6 +25,7 @@ func (d *Dir) openRaftStores() error {
 	if err != nil {
 		return err
 	}
+	d.recordSnapshotIndex(snapshot.Index)
 	path := filepath.Join(d.path, raftDBFile)
 	state, err := d.readRaftState(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -242,20 +243,16 @@ func (d *Dir) LastTermWriteDuration() time.Duration {
 // StoredTermAndIndex returns Raft's current term and the index of the last entry, as stored on disk. Each is zero
 // if there is none, and both are zero after Close.
 //
-// It is safe to call while raft is changing the log, because it does not read any entry. It reads the log's last index
+// It never waits for the disk, and is safe to call while raft is changing the log. It reads the log's last index
 // first and the snapshot's index second. In the opposite order, raft could install a snapshot and empty the log between
 // the two reads, and the result would be too low.
 func (d *Dir) StoredTermAndIndex() (term, last uint64) {
 	term = d.StoredTerm()
 	last, err := d.log.LastIndex()
-	var snapshot snapshotMeta
-	if err == nil {
-		snapshot, err = d.newSnapshotStore().newestMeta()
-	}
 	if err != nil {
 		return 0, 0
 	}
-	return term, max(last, snapshot.Index)
+	return term, max(last, d.snapshotIndex.Load())
 }
 
 // RaftStores returns the log store and the stable store to pass to raft.NewRaft, and the underlying Log for all other

@@ -60,6 +60,13 @@ func (d *Dir) newSnapshotID(term, index uint64) string {
 	return fmt.Sprintf("%010d-%016d-%013d", term, index, d.lastSnapshotMillis)
 }
 
+// recordSnapshotIndex records that a snapshot with the given index is on disk.
+func (d *Dir) recordSnapshotIndex(index uint64) {
+	d.membershipMu.Lock()
+	defer d.membershipMu.Unlock()
+	d.snapshotIndex.Store(max(d.snapshotIndex.Load(), index))
+}
+
 var snapshotIDPattern = regexp.MustCompile(`^\d{10}-\d{16}-\d{13}$`)
 
 var opWriteSnapshot = diskOp{description: "a write of a snapshot"}
@@ -333,6 +340,7 @@ func (s *snapshotSink) Close() error {
 	if err != nil {
 		return err
 	}
+	s.store.recordSnapshotIndex(s.meta.Index)
 	s.store.options.Logger.Debug("snapshot written", "id", s.meta.ID, "bytes", s.meta.Size)
 	return s.failIfSuperseded()
 }

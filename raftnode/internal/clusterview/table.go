@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"github.com/sidelock/sidelock/internal/alarm"
 	"github.com/sidelock/sidelock/internal/peer"
 	"github.com/sidelock/sidelock/internal/probe"
 	"github.com/sidelock/sidelock/internal/store"
@@ -385,14 +386,15 @@ func (t *Table) NameOf(id string) string {
 // recent contact. It returns "" if there is none.
 //
 // If it is given no target, hashicorp/raft chooses by log position alone. It might then pick a voter that is
-// down or still replaying its log.
+// down, is still replaying its log, or has just handed over because of its disk.
 func (t *Table) TransferTarget(c raft.Configuration) (best raft.ServerID) {
 	shortest := t.unreachableTimeout
 	view := t.View()
 	for _, s := range c.Servers {
 		r := t.Get(string(s.ID))
 		if s.Suffrage == raft.Voter && string(s.ID) != t.Self.ID && !r.ForwardConn.Leaving && r.SinceLastContact() <= shortest &&
-			!r.ForwardConn.LogPosition.Replaying && view.HealthOf(string(s.ID)) == Healthy {
+			!r.ForwardConn.LogPosition.Replaying && view.HealthOf(string(s.ID)) == Healthy &&
+			(view == nil || !alarm.Contains(view.Get(string(s.ID)).Alarms, alarm.DiskSlow)) {
 			best, shortest = s.ID, r.SinceLastContact()
 		}
 	}

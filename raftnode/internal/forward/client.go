@@ -81,24 +81,20 @@ func (c *Client) LeaderConn() (*Conn, error) {
 // there is no instance or it knows no leader, the result is the leader hint, which other nodes have reported.
 // The hint is cleared once the local instance knows the leader.
 func (c *Client) LeaderID() string {
-	if inst := c.cfg.Replica.Instance(); inst != nil {
-		if _, id := inst.Raft.LeaderWithID(); id != "" {
-			c.cfg.Peers.SetLeaderHint(nil)
-			return string(id)
-		}
+	if id, _ := c.cfg.Replica.Leader(); id != "" {
+		c.cfg.Peers.SetLeaderHint(nil)
+		return string(id)
 	}
 	return c.cfg.Peers.LeaderHint()
 }
 
 // Term returns the highest term that this node knows.
-func (c *Client) Term() (t uint64) {
+func (c *Client) Term() uint64 {
+	_, term := c.cfg.Replica.Leader()
 	if v := c.cfg.Peers.View(); v != nil {
-		t = v.Term
+		return max(term, v.Term)
 	}
-	if inst := c.cfg.Replica.Instance(); inst != nil {
-		t = max(t, inst.Raft.CurrentTerm())
-	}
-	return t
+	return term
 }
 
 // LeaderChanged returns a channel that is closed when the leader, or the route to it, changes.

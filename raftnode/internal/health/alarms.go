@@ -16,7 +16,7 @@ func (m MemberStatus) currentAlarms() []alarm.Alarm {
 
 // alarmExplainsOutage reports whether an alarm of type t accounts for a member being unreachable or lagging.
 func alarmExplainsOutage(t alarm.Type) bool {
-	return t == alarm.DiskStalled || t == alarm.DataDirMissing || t == alarm.CertificateExpired
+	return t == alarm.DiskSlow || t == alarm.DiskStalled || t == alarm.DataDirMissing || t == alarm.CertificateExpired
 }
 
 // NotReadyReason is like the text of [Evaluate], but omits the alarms that do not explain an outage. The reason is served

@@ -38,7 +38,7 @@ const (
 // fastDiscoveryInterval. Their frequent probes tell newly started nodes about this cluster before those nodes bootstrap
 // a second one (see package bootstrap). A large cluster probes less; see pacing.go.
 //
-// All fields except dialFailed, inboundProbes and bootstrapContact are owned by the run goroutine.
+// All fields except dialFailed, inboundProbes, saving and bootstrapContact are owned by the run goroutine.
 type discovery struct {
 	*Manager
 	dialFailed          replica.Notifier // signaled when a peer is unreachable
@@ -55,6 +55,7 @@ type discovery struct {
 	lastLookupErr         string                     // the last lookup error that was logged
 	reportedMemberAddrs   []string                   // member addresses from the responses to the last search
 
+	saving            atomic.Bool                      // see saveCompetingCluster
 	bootstrapContact  atomic.Pointer[bootstrapContact] // nil if the bootstrapper has met no member
 	joinAddrsProbedAt time.Time                        // when startupAddrs last returned all --join addresses
 }
@@ -180,9 +181,21 @@ func (d *discovery) runProbeRound(ctx context.Context, leaderless bool) {
 	}
 	d.Self.UpdateStatus(func(c *peer.NodeStatus) { c.ConflictingCluster = d.conflictingCluster })
 	if conflictID != "" || !leaderless {
-		_ = d.Dir.UpdateMembership(func(m *store.Membership) { m.CompetingClusterID = conflictID }) // a failure stops the node
+		d.saveCompetingCluster(conflictID)
 	}
 	d.classifyAndActOnCluster(ctx, foreignCluster{}, d.gatherObservations(foreignCluster{}, false))
+}
+
+// saveCompetingCluster stores the ID in the background, because the search for a leader must not wait for the disk. If a
+// write is already in progress, it leaves the ID to the next round.
+func (d *discovery) saveCompetingCluster(id string) {
+	if id == d.Dir.Membership().CompetingClusterID || d.saving.Swap(true) {
+		return
+	}
+	d.wg.Go(func() {
+		defer d.saving.Store(false)
+		_ = d.Dir.UpdateMembership(func(m *store.Membership) { m.CompetingClusterID = id }) // a failure stops the node
+	})
 }
 
 // addrsToProbe returns the addresses to probe, including foreignAddrs. While there is a leader, it omits the nodes that
@@ -302,11 +315,9 @@ func (d *discovery) buildProbeResponse(status bootstrap.Status) probe.Report {
 		}
 	}
 	// Report only the leader that raft knows: a hint from another node could circulate forever.
-	if inst := d.Replica.Instance(); inst != nil {
-		if _, id := inst.Raft.LeaderWithID(); id != "" {
-			l := d.Peers.DescribeNode(string(id))
-			r.Leader = &probe.RaftLeader{ID: l.ID, Name: l.Name, Address: l.Address, Term: d.Forwarder.Term()}
-		}
+	if id, term := d.Replica.Leader(); id != "" {
+		l := d.Peers.DescribeNode(string(id))
+		r.Leader = &probe.RaftLeader{ID: l.ID, Name: l.Name, Address: l.Address, Term: term}
 	}
 	return r
 }

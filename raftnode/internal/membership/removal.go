@@ -74,7 +74,7 @@ func (m *Manager) canExitAfterLeave(start time.Time) bool {
 		return time.Since(respondedAt) > leaderlessLeaveTimeout // the next leader will remove this non-voter
 	}
 	c, index := inst.Configuration()
-	return index <= inst.CommitIndex() && replica.CountVoters(c) == 1 && inst.IsRaftLeader() &&
+	return index <= inst.CommitIndex() && replica.CountVoters(c) == 1 && m.Replica.IsRaftLeader() &&
 		m.Peers.DissolveClusterUnless(func() bool { return m.isNeededByOtherNodes(c) }) && m.proxiesKnowOfDissolution()
 }
 

@@ -240,7 +240,7 @@ func (l *LeaderTerm) proposeBatch(batch []*Proposal) {
 
 // deliverResults waits for an entry to be applied and passes each command's result to its proposal.
 func (l *LeaderTerm) deliverResults(batch []*Proposal, future raft.ApplyFuture, proposedAt time.Time) {
-	err := failOnShutdown(future, l.raftShutdownCh).Error() // after a shutdown the outcome is unknown
+	err := failOnShutdown(future, l.stopped).Error() // if the term stops first, the outcome is unknown
 	l.Instance.entryInFlightSince.Store(nil)
 	applyTime := time.Duration(l.fsm.lastApplyTime.Load())
 	l.queue.adaptBatchLimit(time.Since(proposedAt)-applyTime, applyTime)

@@ -72,8 +72,8 @@ func (inst *Instance) reloadConfig(log *slog.Logger, change func(*raft.Reloadabl
 	}
 }
 
-// IsRaftLeader reports whether raft considers this node the leader. It may not be ready to serve yet.
-func (inst *Instance) IsRaftLeader() bool { return inst.Raft.State() == raft.Leader }
+// InLeaderState reports whether raft considers this node the leader. See [Replica.IsRaftLeader] for whether it leads.
+func (inst *Instance) InLeaderState() bool { return inst.Raft.State() == raft.Leader }
 
 // CommitIndex returns the index up to which the log is committed and on this node's disk. On the leader, raft's own
 // commit index can be higher while a sync is pending; see canDeferSync.
@@ -152,7 +152,7 @@ func (r *Replica) PendingCommitAge() time.Duration {
 // leadershipTransferTimeout expires or ctx is done.
 func (r *Replica) TransferLeadership(ctx context.Context) {
 	inst := r.Instance()
-	if inst == nil || !inst.IsRaftLeader() {
+	if inst == nil || !inst.InLeaderState() {
 		return
 	}
 	c, _ := inst.Configuration()
@@ -179,7 +179,7 @@ func (r *Replica) TransferLeadership(ctx context.Context) {
 	case <-ctx.Done():
 		err = ctx.Err()
 	}
-	if err != nil && inst.IsRaftLeader() {
+	if err != nil && inst.InLeaderState() {
 		r.cfg.Log.Warn("failed to transfer Raft leadership; remaining voters will elect a new leader", "err", err)
 	}
 }

@@ -36,6 +36,7 @@ type LeaderTerm struct {
 	inFlightSem      chan struct{}     // holds one element per entry that is proposed but not yet applied
 	deliveryWG       sync.WaitGroup    // tracks the goroutines that run deliverResults
 	raftShutdownCh   chan struct{}     // closed when raft has shut down
+	stopped          chan struct{}     // closed when the term is stopped, which must not wait for the disk
 	termCtx          context.Context   // canceled when this term can no longer serve requests
 	cancelTerm       func()
 	initFailed       atomic.Bool // initialization failed, so the term never served requests
@@ -58,6 +59,7 @@ func newLeaderTerm(r *Replica, inst *Instance, term uint64) *LeaderTerm {
 		inFlightSem:    make(chan struct{}, maxEntriesInFlight),
 		termCtx:        termCtx,
 		cancelTerm:     cancelTerm,
+		stopped:        make(chan struct{}),
 		raftShutdownCh: inst.shutdownCh,
 	}
 }
@@ -69,7 +71,8 @@ func (l *LeaderTerm) initialize(ctx context.Context, settings lease.Settings, le
 	start := time.Now()
 	l.Instance.entryInFlightSince.Store(&start)
 	defer l.Instance.entryInFlightSince.Store(nil)
-	if err := awaitFuture(ctx, failOnShutdown(l.raft.Barrier(0), l.raftShutdownCh)); err != nil {
+	barrier := func() error { return failOnShutdown(l.raft.Barrier(0), l.raftShutdownCh).Error() } // Barrier itself can block
+	if err := awaitFuture(ctx, futureFunc(barrier)); err != nil {
 		return fmt.Errorf("wait for earlier log entries to be applied: %w", err)
 	}
 	// This node may have lost leadership while it waited for the barrier. The state's cluster time and the time last

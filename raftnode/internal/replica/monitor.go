@@ -24,13 +24,12 @@ const (
 // raft's state and term after every notification, and also once per monitorInterval, because raft may not report a
 // change that is immediately reverted.
 func (r *Replica) runMonitor(ctx context.Context, inst *Instance) {
-	ticker := time.NewTicker(monitorInterval)
-	defer ticker.Stop()
+	timer := time.NewTimer(monitorInterval)
+	defer timer.Stop()
 	m := raftMonitor{
 		Replica:            r,
 		instance:           inst,
 		ctx:                ctx,
-		ticker:             ticker,
 		leaderlessSince:    time.Now(),
 		cancelReverseConns: make(map[raft.ServerID]context.CancelFunc),
 	}
@@ -38,7 +37,9 @@ func (r *Replica) runMonitor(ctx context.Context, inst *Instance) {
 	for {
 		now := time.Now()
 		m.syncWithRaftState(now)
+		m.handOverIfDiskIsSlow()
 		retry := m.maybeCampaign(now)
+		timer.Reset(m.timeUntilNextCheck())
 		select {
 		case <-ctx.Done():
 			return
@@ -47,7 +48,7 @@ func (r *Replica) runMonitor(ctx context.Context, inst *Instance) {
 		case <-r.snapshotDue:
 			inst.wg.Go(func() { inst.Raft.Snapshot() }) // blocks while raft is taking another snapshot
 		case <-r.raftStateChanged:
-		case <-ticker.C:
+		case <-timer.C:
 		}
 	}
 }
@@ -62,7 +63,7 @@ type raftMonitor struct {
 	stopRunningTerm func()          // nil if no term is running
 	termDone        <-chan struct{} // closed when the running term should be stopped
 	initRetryAt     time.Time       // no term is started before this time
-	ticker          *time.Ticker
+	handedOverWrite time.Time       // start of the last log write that caused a handover
 
 	cancelReverseConns   map[raft.ServerID]context.CancelFunc // by member; see updateReverseConnOffers
 	prewarmedConfigIndex uint64                               // index of the last configuration whose voters were prewarmed
@@ -71,6 +72,14 @@ type raftMonitor struct {
 	leaderlessSince    time.Time     // start of the wait for a leader while a demotion is pending
 	campaignBackoff    time.Duration // delay before the next campaign attempt
 	highestPreVoteTerm uint64        // highest term seen in a rejected pre-vote
+}
+
+// timeUntilNextCheck returns how long the monitor may sleep if it is not notified.
+func (m *raftMonitor) timeUntilNextCheck() time.Duration {
+	if m.runningTerm == nil {
+		return monitorInterval
+	}
+	return min(monitorInterval, m.remainingLeadership(m.instance)+time.Millisecond)
 }
 
 // syncWithRaftState reacts to raft's current state. It reports a change of leader, updates connections and timeouts,
@@ -82,15 +91,14 @@ func (m *raftMonitor) syncWithRaftState(now time.Time) {
 		m.cfg.Recorder.RecordLeaderChange()
 		m.cfg.Log.Info("Raft leader changed", "leader", m.hooks.NameOf(leader), "term", m.instance.Raft.CurrentTerm())
 	}
-	leads := m.instance.IsRaftLeader()
+	leads := m.remainingLeadership(m.instance) > 0
 	term := m.instance.Raft.CurrentTerm()
 	m.updateReverseConnOffers()
 	m.prewarmVoterConns(now)
-	m.updateTimeouts(leads)
+	m.updateTimeouts(m.instance.InLeaderState())
 	if r := m.runningTerm; r != nil && (!leads || r.Term != term || r.termCtx.Err() != nil) {
 		if leads && r.Term == term && r.initFailed.Load() {
 			m.initRetryAt = now.Add(leaderInitBackoff)
-			m.ticker.Reset(leaderInitBackoff)
 		}
 		m.stopTerm()
 	}

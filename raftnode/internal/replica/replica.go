@@ -31,6 +31,7 @@ type Config struct {
 	Observer        Observer
 	Feed            EventFeed
 	OnPeerSeen      func(id string, at time.Time) // called with a time at which a peer was reachable
+	OnSlowDisk      func()                        // called when this node hands over because of its disk
 
 	TuneRaftConfig func(*raft.Config) // lets tests adjust raft's configuration; may be nil
 	TestHooks      TestHooks          // for tests only
@@ -66,11 +67,12 @@ type Replica struct {
 	peerMux *peer.Mux // the peer port
 	hooks   Hooks
 
-	instance            atomic.Pointer[Instance]        // nil while this node is a proxy
-	activeTerm          atomic.Pointer[LeaderTerm]      // non-nil while this node is the leader and ready to serve
-	leaderInitErr       atomic.Pointer[leaderInitError] // the last failure to initialize as leader, if any
-	lastAckedSendByPeer sync.Map                        // by peer ID: when the last acknowledged request was sent (boot clock)
-	raftStateChanged    Notifier                        // signaled when raft's state or leader changes
+	instance         atomic.Pointer[Instance]        // nil while this node is a proxy
+	activeTerm       atomic.Pointer[LeaderTerm]      // non-nil while this node is the leader and ready to serve
+	leaderInitErr    atomic.Pointer[leaderInitError] // the last failure to initialize as leader, if any
+	contacts         peerContacts
+	electedAt        atomic.Int64 // boot clock time at which this node last won an election
+	raftStateChanged Notifier     // signaled when raft's state or leader changes
 }
 
 // New returns a replica that is not running raft yet.
@@ -90,12 +92,6 @@ func (r *Replica) Instance() *Instance { return r.instance.Load() }
 
 // ActiveLeaderTerm returns the current term if this node is the leader and ready to serve, and nil otherwise.
 func (r *Replica) ActiveLeaderTerm() *LeaderTerm { return r.activeTerm.Load() }
-
-// IsRaftLeader reports whether this node is the Raft leader, even if it is not yet ready to serve.
-func (r *Replica) IsRaftLeader() bool {
-	inst := r.Instance()
-	return inst != nil && inst.IsRaftLeader()
-}
 
 // Start starts raft on the data directory. When ctx is done the node stops serving as the leader, but the caller
 // must still call Stop.
@@ -129,6 +125,7 @@ func (r *Replica) Start(ctx context.Context) error {
 		LastApplied:          func() rafttransport.EntryID { return *r.fsm.lastApplied.Load() },
 		OnLogConflict:        sync.OnceFunc(func() { r.cfg.Fatal(errLogConflict) }),
 		OnLeaderDown:         r.raftStateChanged.Notify,
+		OnNewLeader:          r.raftStateChanged.Notify,
 		LeaderSilenceTimeout: r.cfg.Timing.leaderSilenceTimeout(),
 		LeaderProbeTimeout:   r.cfg.Timing.leaderProbeTimeout(),
 		TimeSinceBoot:        r.cfg.Clock.SinceBoot,
@@ -216,15 +213,22 @@ func (r *Replica) Stop(keepState bool) error {
 // delayed.
 func (r *Replica) recordAck(peer raft.ServerID, term, number uint64, sent time.Duration) {
 	r.cfg.OnPeerSeen(string(peer), r.fromBootTime(sent))
-	r.lastAckedSendByPeer.Store(peer, sent)
-	if l := r.activeTerm.Load(); l != nil {
+	r.contacts.record(peer, sent)
+	l := r.activeTerm.Load()
+	if l != nil {
 		l.verifier.recordAck(peer, term, number)
+	}
+	if _, slow := r.slowLogWrite(); slow || l == nil { // the response may allow a handover, or restore the quorum
+		r.raftStateChanged.Notify()
 	}
 }
 
 // wakeMonitor wakes the runMonitor goroutine when raft reports a change. raft calls it as an observer's filter, so it
 // must not block. It returns false, so that raft sends nothing to the observer's channel.
 func (r *Replica) wakeMonitor(o *raft.Observation) bool {
+	if state, ok := o.Data.(raft.RaftState); ok && state == raft.Leader {
+		r.electedAt.Store(int64(r.cfg.Clock.SinceBoot()))
+	}
 	switch o.Data.(type) {
 	case raft.LeaderObservation, raft.RaftState:
 		r.raftStateChanged.Notify()
@@ -284,6 +288,7 @@ func (r *Replica) startLeaderTerm(ctx context.Context, l *LeaderTerm) (stop func
 		}
 		retire()
 		cancel()
+		close(l.stopped)
 		<-done
 		retire()                      // the term may have started serving in the meantime
 		r.fsm.Watchers.InterruptAll() // watchers must register with the next leader

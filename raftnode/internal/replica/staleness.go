@@ -132,8 +132,8 @@ func (r *Replica) lastQuorumContact() (at time.Duration, known bool) {
 		voters++
 		if s.ID == r.cfg.ID {
 			contacts = append(contacts, r.cfg.Clock.SinceBoot())
-		} else if at, ok := r.lastAckedSendByPeer.Load(s.ID); ok {
-			contacts = append(contacts, at.(time.Duration))
+		} else if at, ok := r.contacts.get(s.ID); ok {
+			contacts = append(contacts, at)
 		}
 	}
 	quorum := voters/2 + 1

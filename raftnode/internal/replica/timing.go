@@ -49,6 +49,13 @@ func (t Timing) leaderProbeTimeout() time.Duration {
 	return max(t.HeartbeatTimeout/5, t.RTTAllowance/4)
 }
 
+// quorumContactTimeout returns how long a request that a quorum has acknowledged shows that its sender leads. It counts
+// from when the request was sent, and so allows for a round trip in addition to raft's own LeaderLeaseTimeout.
+func (t Timing) quorumContactTimeout() time.Duration { return 2 * t.LeaderLeaseTimeout }
+
+// slowWriteTimeout returns how long a write to the leader's log may take before the leader considers handing over.
+func (t Timing) slowWriteTimeout() time.Duration { return max(time.Second, t.HeartbeatTimeout) }
+
 // maxReplicaLag returns the age of an entry above which the follower that applies it counts as lagging.
 func (t Timing) maxReplicaLag() time.Duration { return 2 * t.HeartbeatTimeout }
 

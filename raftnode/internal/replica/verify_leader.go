@@ -54,7 +54,7 @@ func (inst *Instance) LastSentSeq() uint64 { return inst.Transport.LastAppendSeq
 // if this node is the only voter. With more voters, a quorum must also acknowledge the term after the read has arrived,
 // which shows that no other leader was elected before the read.
 func (inst *Instance) isLeaderInTerm(term uint64) bool {
-	return inst.IsRaftLeader() && inst.Raft.CurrentTerm() == term
+	return inst.InLeaderState() && inst.Raft.CurrentTerm() == term
 }
 
 // sendHeartbeats makes raft send heartbeats immediately, by calling its VerifyLeader and ignoring the result. It
