@@ -159,3 +159,25 @@ func TestResponse_WrongContentType_IsRejected(t *testing.T) {
 		}
 	})
 }
+
+func TestDo_RetriedAcquire_WaitsOnlyForRemainingTime(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		done := make(chan error, 1)
+		go func() {
+			done <- s.newClient().Do(background, http.MethodPost, "/v1/locks/nightly", url.Values{"wait": {"3s"}}, new(any))
+		}()
+		r := s.Expect("POST /v1/locks/nightly")
+		for _, limit := range []time.Duration{time.Second, time.Millisecond} {
+			time.Sleep(2 * time.Second)
+			r.Abort()
+			r = s.Expect("POST /v1/locks/nightly")
+			if wait, _ := time.ParseDuration(r.Form.Get("wait")); wait <= 0 || wait > limit {
+				t.Errorf("the retry waits for %v, want a positive time of at most %v", wait, limit)
+			}
+		}
+		r.RespondGranted(201, 7)
+		if err := <-done; err != nil {
+			t.Error(err)
+		}
+	})
+}
