@@ -70,7 +70,16 @@ func (a *acquireLeaseCommand) Run(ctx context.Context, inv *invocation) error {
 	); err != nil {
 		return err
 	}
-	cl, err := a.newClient(inv)
+	progress := newProgressReporter(inv, nil)
+	defer progress.out.Flush()
+	return a.acquire(ctx, progress, a.Wait)
+}
+
+// acquire requests the lock with a new lease ID. It starts over if that lease expires in the queue, which happens when
+// the sidecar is down for longer than [lease.WaiterTTL].
+func (a *acquireLeaseCommand) acquire(ctx context.Context, progress *progressReporter, wait time.Duration) error {
+	inv, deadline := progress.invocation, time.Now().Add(wait)
+	cl, err := a.retryingClient(progress, client.WithRetryTimeout(max(wait, sidecarWaitTimeout)))
 	if err != nil {
 		return err
 	}
@@ -78,13 +87,19 @@ func (a *acquireLeaseCommand) Run(ctx context.Context, inv *invocation) error {
 	if err != nil {
 		return err
 	}
-	params := url.Values{"lease": {id}, "ttl": {a.TTL.String()}, "wait": {a.Wait.String()}}
+	params := url.Values{"lease": {id}, "ttl": {a.TTL.String()}, "wait": {wait.String()}}
 	if a.Owner != "" {
 		params.Set("owner", a.Owner)
 	} else if host, err := os.Hostname(); err == nil && lease.ValidateOwner(host) == nil {
 		params.Set("owner", host)
 	}
 	err = cl.Do(ctx, http.MethodPost, a.lockPath(), params, new(api.LockGrant))
+	if apiErr, ok := errors.AsType[*client.Error](err); ok && apiErr.Reason == lease.ReasonExpired.String() && wait > 0 {
+		if err := os.Remove(a.File); err != nil {
+			return fmt.Errorf("the lock was not acquired: %w", err)
+		}
+		return a.acquire(ctx, progress, max(0, time.Until(deadline)).Truncate(time.Millisecond))
+	}
 	if err == nil {
 		err = a.renewAndPrintToken(ctx, inv, cl, id) // the grant's validity may have elapsed in the queue
 	} else if !errors.Is(err, client.ErrOutcomeUnknown) && !errors.Is(err, client.ErrUnexpectedResponse) {
@@ -98,7 +113,7 @@ type renewLeaseCommand struct{ leaseFlags }
 
 // Run renews the lease. It never acquires the lock, so success means that the lock has been held without interruption.
 func (r *renewLeaseCommand) Run(ctx context.Context, inv *invocation) error {
-	cl, err := r.newClient(inv)
+	cl, err := r.newClient(inv, client.WithRetryTimeout(sidecarWaitTimeout))
 	if err != nil {
 		return err
 	}
@@ -118,7 +133,7 @@ type releaseLeaseCommand struct{ leaseFlags }
 
 // Run releases the lock, and deletes the file once the lease has certainly ended.
 func (r *releaseLeaseCommand) Run(ctx context.Context, inv *invocation) error {
-	cl, err := r.newClient(inv)
+	cl, err := r.newClient(inv, client.WithRetryTimeout(sidecarWaitTimeout))
 	if err != nil {
 		return err
 	}

@@ -107,3 +107,28 @@ func TestLeaseAcquire_InvalidFlags_CreateNoFile(t *testing.T) {
 		}
 	}
 }
+
+func TestLeaseAcquire_OutageDuringWait_RetriesUntilWaitEnds(t *testing.T) {
+	for wait, exit := range map[string]int{"10m": ExitOK, "1m": ExitFailed} {
+		simulate(t, func(t *testing.T, s *fakeSidecar) {
+			file := s.grantLeases(t)
+			s.on("POST /v1/locks/a", 503, `{"code":"draining","status":503}`)
+			wantExit := s.start(t, append(leaseArgs("acquire", file), "--wait", wait)...)
+			time.Sleep(5 * time.Minute)
+			s.grantLeases(t)
+			wantExit(exit)
+		})
+	}
+}
+
+func TestLeaseAcquire_WaiterExpires_QueuesAgain(t *testing.T) {
+	simulate(t, func(t *testing.T, s *fakeSidecar) {
+		file := s.grantLeases(t)
+		s.on("POST /v1/locks/a", 410, `{"code":"lease_ended","status":410,"reason":"released"}`)
+		s.overrideFirst("POST /v1/locks/a", 1, `{"code":"lease_ended","status":410,"reason":"expired"}`)
+		invokeOn(t, s, ExitLockLost, append(leaseArgs("acquire", file), "--wait", "10m")...)
+		if got := s.requests(); len(got) != 2 {
+			t.Errorf("got the requests %v, want a retry after the expiry and none after the release", got)
+		}
+	})
+}
