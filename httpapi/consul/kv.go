@@ -41,6 +41,8 @@ func HandleKV(c *RequestContext) (*Response, error) {
 	switch {
 	case r.ByPrefix && reads:
 		return c.listKeys(&r)
+	case r.ByPrefix && r.lockName == "" && strings.HasSuffix(c.Request.URL.Path, "//"): // "$PREFIX/" with an empty variable
+		return nil, invalidRequest("the prefix consists only of slashes; to delete all keys, use /v1/kv/?recurse")
 	case r.ByPrefix:
 		return c.deleteKeysWithPrefix(&r)
 	case reads:

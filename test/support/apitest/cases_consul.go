@@ -131,6 +131,8 @@ func consulTokenCases() []Case {
 			bearer(TeamReadWriteKey)), WantStatus: 200, WantBody: "false"},
 		{Name: "Consul: key out of reach", RawRequest: get("/v1/kv/team-b/x", "X-Consul-Token: "+TeamReadWriteKey), WantStatus: 403,
 			WantBody: reach + `"team-b/x": its prefixes are shared.config, team-a`},
+		{Name: "Consul: recursive delete of a slash", RawRequest: rawRequest("DELETE", "/v1/kv//?recurse", "", bearer(AdminKey)),
+			WantStatus: 400, WantBody: "the prefix consists only of slashes; to delete all keys, use /v1/kv/?recurse"},
 		{Name: "Consul: an administrator deletes a free key", RawRequest: rawRequest("DELETE", "/v1/kv/team-a/x", "", bearer(AdminKey)),
 			WantStatus: 200, WantBody: "true"},
 		{Name: "Consul: a reader acquires", RawRequest: rawRequest("PUT", "/v1/kv/team-a/x?acquire="+unknownSessionID, "", "X-Consul-Token: "+
