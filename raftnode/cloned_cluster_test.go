@@ -2,9 +2,12 @@ package raftnode
 
 import (
 	"fmt"
+	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
+	"github.com/sidelock/sidelock/internal/alarm"
 	"github.com/sidelock/sidelock/internal/store"
 	"github.com/sidelock/sidelock/lease"
 )
@@ -51,4 +54,46 @@ func TestClonedCluster_DifferentName_BothKeepRunning(t *testing.T) {
 			}
 		}
 	}, withPodConfig(dns), withClusterName("web"))
+}
+
+// A node that joined a restore drill remembers the drill's processes, which started later than the original ones.
+func TestClonedCluster_LeftoverNodeReachesOriginal_IsRejected(t *testing.T) {
+	drillDNS := newPodDNS(t, 0)
+	runCluster(t, 3, func(tc *testCluster) {
+		tc.sleep(5 * time.Second)
+		drill := tc.cloneCluster(drillDNS, tc.hosts)
+		defer drill.stopHosts()
+		stray := &testHost{cluster: drill, name: "stray", clock: newSkewedClock(1), dir: filepath.Join(tc.root, "stray"),
+			configureDeps: withoutLogCheck, configure: func(c *Config) {
+				c.BootstrapExpect, c.MaxVoters, c.JoinOnly = 3, 3, true
+				c.JoinAddrs = []string{"c0:5626", "n1:5626", "n2:5626", "n3:5626"}
+			}}
+		drill.hosts = append(drill.hosts, stray)
+		for _, h := range drill.hosts {
+			drillDNS.set(h.name, true)
+			tc.net.Partition(h.name, tc.otherHostNames(nil)...)
+			h.start()
+		}
+		drill.awaitReady()
+		tc.sleep(5 * time.Second)
+		stray.stop()
+		drill.stopHosts()
+
+		hasAlarm := func() bool {
+			return slices.ContainsFunc(tc.hosts, func(h *testHost) bool {
+				return alarm.Contains(h.runningNode().self.Status().Alarms, alarm.HistoryConflict)
+			})
+		}
+		tc.net.HealAll()
+		stray.start()
+		tc.eventually(20*time.Second, "an alarm is raised", hasAlarm)
+		tc.transferLeadership()
+		tc.sleep(10 * time.Second)
+		tc.acquireLocks("original", 1)
+		if stray.runningNode().Status().Ready {
+			t.Error("the leftover node was admitted")
+		}
+		stray.stop()
+		tc.eventually(2*alarm.RecurrenceWindow, "the alarm is cleared", func() bool { return !hasAlarm() })
+	}, withThreeVoters(0))
 }

@@ -16,6 +16,7 @@ const (
 	DataDirMissing              Type = "data_dir_missing"
 	DiskSlow                    Type = "disk_slow"
 	DiskStalled                 Type = "disk_stalled"
+	HistoryConflict             Type = "history_conflict"
 	LeaderInitFailed            Type = "leader_init_failed"
 	PeerCredentialsReloadFailed Type = "peer_credentials_reload_failed"
 	RoundsFull                  Type = "rounds_full"
@@ -41,7 +42,7 @@ const (
 
 var (
 	degradingTypes = []Type{APICertificateReloadFailed, APIClientCAReloadFailed, AuditLogUnwritable, AuthFileReloadFailed,
-		CertificateExpired, DataDirMissing, DiskSlow, DiskStalled, LeaderInitFailed, PeerCredentialsReloadFailed,
+		CertificateExpired, DataDirMissing, DiskSlow, DiskStalled, HistoryConflict, LeaderInitFailed, PeerCredentialsReloadFailed,
 		RoundsFull, SplitBrain, ValuesFull}
 	advisoryTypes = []Type{AdminSocketUnavailable, APIKeyExpiring, AuditRecordsDropped, CertificateExpiring,
 		ClientConnLimitReached, IncompatibleLeader, JoinLookupFailed, LogLinesDropped, MemberUnhealthy,

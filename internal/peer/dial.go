@@ -152,11 +152,11 @@ func (m *Mux) verifyHelloResponse(conn net.Conn, self Identity, k ConnKind, addr
 		return reject(CodeBadCertificate, err.Error(), false)
 	}
 	if reason := detectRollback(m.cfg.Identity(), resp.Hello); isMember && reason != "" {
-		switch copied := m.IsFromClone(resp.Hello); {
-		case !copied:
+		switch code, message := m.RejectRollbackReport(resp.Hello); {
+		case code == "":
 			return reject(CodeDataRolledBack, reason, false)
-		case k != KindProbe:
-			return reject(CodeDuplicateNode, clonedClusterMessage(resp.Hello), true)
+		case k != KindProbe: // probes continue, because they detect split brain
+			return reject(code, message, true)
 		}
 	}
 	if k != KindProbe {

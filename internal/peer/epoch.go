@@ -45,14 +45,14 @@ func (e UptimeEpoch) IsOlder(o UptimeEpoch) bool {
 func clonedClusterMessage(h Hello) string {
 	return fmt.Sprintf(
 		"%s belongs to a clone of this cluster that has its own Raft leader. To fix: stop the clone, "+
-			"or start its sidecars with a different --cluster-name",
+			"or give each of the two clusters its own --cluster-name",
 		h.displayName())
 }
 
-// IsFromClone reports whether the sender of h, which has this cluster's ID, is a copy of a node. That is the case if
+// isFromClone reports whether the sender of h, which has this cluster's ID, is a copy of a node. That is the case if
 // its whole cluster was cloned, or if another live process has its node ID. Such a sender may have been talking to a
 // copy of this node. What it remembers about this node therefore does not prove that this node was rolled back.
-func (m *Mux) IsFromClone(h Hello) bool {
+func (m *Mux) isFromClone(h Hello) bool {
 	return m.cfg.Identity().UptimeEpoch.Differs(h.UptimeEpoch) || m.cfg.Registry.isDuplicateProcess(h)
 }
 

@@ -119,11 +119,12 @@ const (
 	CodeSameNodeID          RejectionCode = "same_identity"
 	CodeUnavailable         RejectionCode = "not_served"
 	CodeBadCertificate      RejectionCode = "certificate"
-	CodeDuplicateNode       RejectionCode = "duplicate_node" // two processes have the same node ID
-	CodeProcessSuperseded   RejectionCode = "superseded"     // a later process of the same node has been seen
-	CodeDataRolledBack      RejectionCode = "rolled_back"    // the disk was rolled back
-	CodeNameInUse           RejectionCode = "name_in_use"    // another live node has the name
-	CodeClusterFull         RejectionCode = "cluster_full"   // the cluster has reached its maximum number of nodes
+	CodeDuplicateNode       RejectionCode = "duplicate_node"   // two processes have the same node ID
+	CodeProcessSuperseded   RejectionCode = "superseded"       // a later process of the same node has been seen
+	CodeDataRolledBack      RejectionCode = "rolled_back"      // the disk was rolled back
+	CodeHistoryConflict     RejectionCode = "history_conflict" // the peer remembers a copy of an admitted node
+	CodeNameInUse           RejectionCode = "name_in_use"      // another live node has the name
+	CodeClusterFull         RejectionCode = "cluster_full"     // the cluster has reached its maximum number of nodes
 )
 
 // isTemporary reports whether the rejection needs no action from an operator, because its cause is that the rejecting

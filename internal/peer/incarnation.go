@@ -6,6 +6,8 @@ import (
 	"net"
 	"sync/atomic"
 	"time"
+
+	"github.com/sidelock/sidelock/internal/alarm"
 )
 
 // This file detects data directories that were copied or rolled back, for example by restoring a disk snapshot. A
@@ -126,6 +128,12 @@ func (r *registryEntry) mergeIncarnation(cur Incarnation) {
 	if cur.BootCount < prev.BootCount {
 		return
 	}
+	// A process must not inherit progress that it never made, or it would take that for proof of its own rollback. The
+	// report of a proxy has no last index.
+	if prev.InstanceID != "" && cur.InstanceID != prev.InstanceID &&
+		(cur.Term < prev.Term || max(cur.LastIndex, cur.CommitIndex) < prev.CommitIndex) {
+		return
+	}
 	if cur.BootCount == prev.BootCount && prev.InstanceID != "" {
 		cur.InstanceID = prev.InstanceID
 	}
@@ -167,6 +175,9 @@ func (m *Mux) isProbeFromGenuineNode(self Identity, h Hello, dialedAddr string) 
 	if self.ClusterID == "" || h.ClusterID != self.ClusterID || self.UptimeEpoch.Differs(h.UptimeEpoch) {
 		return false
 	}
+	if detectRollback(m.cfg.Identity(), h) != "" {
+		return false
+	}
 	code, _ := m.verifyNodeNotCopied(h, dialedAddr)
 	return code == ""
 }
@@ -200,6 +211,35 @@ func detectRollback(self Identity, h Hello) string {
 	}
 	return ""
 }
+
+// RejectRollbackReport decides who yields when the sender of h reports that this node was superseded or rolled back. It
+// returns the code and message with which to reject the sender, or an empty code if this node must stop.
+//
+// A process that a Raft leader has admitted stops only on evidence about itself. A peer that remembers another process
+// may have known a copy of this node, as in a restore drill, and could otherwise stop every member of a working cluster.
+// This node cannot tell which side is the copy, so it raises an alarm.
+func (m *Mux) RejectRollbackReport(h Hello) (RejectionCode, string) {
+	if m.isFromClone(h) {
+		return CodeDuplicateNode, clonedClusterMessage(h)
+	}
+	self := m.cfg.Identity()
+	if m.cfg.WasAdmitted == nil || !m.cfg.WasAdmitted() || h.LastSeenReceiverIncarnation.InstanceID == self.Incarnation.InstanceID {
+		return "", ""
+	}
+	message := fmt.Sprintf("%s remembers a later state of %s from another process: either it belonged to a copy of this "+
+		"cluster, or the data of %s was rolled back. To fix: stop the one that is out of date, and see %s",
+		h.displayName(), self.displayName(), self.Name, copiedDataGuideURL)
+	if !m.isRepeatedRejection(h.NodeID, CodeHistoryConflict) {
+		m.cfg.Log.Warn("peer connection rejected", "remote", h.Address, "peer", h.NodeID, "code", CodeHistoryConflict,
+			"reason", message)
+	}
+	m.cfg.Alarms.RaiseFor(alarm.HistoryConflict, alarm.RecurrenceWindow, "a peer remembers a later state of this node, "+
+		"whose log names it. Either the peer belonged to a copy of this cluster, or this node was rolled back. "+
+		"Before you restart any node, see "+copiedDataGuideURL)
+	return CodeHistoryConflict, message
+}
+
+const copiedDataGuideURL = "https://github.com/sidelock/sidelock/blob/main/docs/operations/backup-and-restore.md"
 
 // duplicateProbeTimeout limits the probe for another process with the same identity. The probe runs once for each new
 // process of a known node, and takes the full time only if the machine at the last known address is down.

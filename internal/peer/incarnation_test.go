@@ -123,3 +123,18 @@ func TestProbe_FromDuplicateNode_KeepsOriginalAddress(t *testing.T) {
 		}
 	})
 }
+
+// If the progress of another process were attributed to the reported one, that process would stop on the next hello.
+func TestRecordIncarnation_NewProcessIsBehind_DoesNotInheritProgress(t *testing.T) {
+	copied := Incarnation{InstanceID: "copy", BootCount: 2, Term: 7, LastIndex: 50, CommitIndex: 50}
+	for _, reported := range []Incarnation{
+		{InstanceID: "original", BootCount: 3, Term: 6, LastIndex: 60, CommitIndex: 60},
+		{InstanceID: "original", BootCount: 3, Term: 8, LastIndex: 40, CommitIndex: 40},
+	} {
+		reg := NewRegistry(map[string]PersistedPeer{"a": {Incarnation: copied}})
+		reg.RecordIncarnation("a", reported)
+		if got := reg.Get("a").Incarnation; got != copied {
+			t.Errorf("after a report of %+v: got %+v, want %+v", reported, got, copied)
+		}
+	}
+}

@@ -54,7 +54,10 @@ type Config struct {
 	// OnDataDirRollback, if not nil, is called when this node finds that its own data directory was rolled back,
 	// because a peer remembers a later boot count, term or commit index for it.
 	OnDataDirRollback func(reason string)
-	Security          Security // defaults to PlaintextSecurity
+	// WasAdmitted, if not nil, reports whether a Raft leader has admitted this process; see Mux.RejectRollbackReport.
+	// It must not block.
+	WasAdmitted func() bool
+	Security    Security // defaults to PlaintextSecurity
 
 	// RTTAllowance is added to every timeout for a response from another node. See Mux.WithRTTAllowance.
 	RTTAllowance time.Duration
@@ -260,8 +263,8 @@ func (m *Mux) verifyHello(conn net.Conn, self Identity, h Hello) (RejectionCode,
 		return "", ""
 	}
 	if reason := detectRollback(self, h); reason != "" && m.cfg.OnDataDirRollback != nil {
-		if m.IsFromClone(h) {
-			return CodeDuplicateNode, clonedClusterMessage(h)
+		if code, message := m.RejectRollbackReport(h); code != "" {
+			return code, message
 		}
 		m.cfg.OnDataDirRollback(reason)
 		return CodeUnavailable, "remote node detected a rollback of its data directory and is shutting down"

@@ -55,12 +55,14 @@ type StaleNodeError struct{ Err error }
 func (e StaleNodeError) Error() string { return e.Err.Error() }
 
 // stopIfRolledBack checks whether err is a peer's rejection of this node's data directory as rolled back or superseded.
-// If so, it stops this node and returns true.
+// If so, it stops this node and returns true, unless [peer.Mux.RejectRollbackReport] rejects that peer instead.
 func (c *Config) stopIfRolledBack(err error) bool {
 	helloErr, ok := errors.AsType[*peer.HelloError](err)
 	if !ok || helloErr.RejectedLocally ||
-		helloErr.Code != peer.CodeProcessSuperseded && helloErr.Code != peer.CodeDataRolledBack ||
-		c.PeerPort.IsFromClone(helloErr.PeerHello) {
+		helloErr.Code != peer.CodeProcessSuperseded && helloErr.Code != peer.CodeDataRolledBack {
+		return false
+	}
+	if code, _ := c.PeerPort.RejectRollbackReport(helloErr.PeerHello); code != "" {
 		return false
 	}
 	c.StopNode(StaleNodeError{fmt.Errorf("this node was rejected by its peers: %s", helloErr.Message)})
