@@ -41,16 +41,19 @@ func TestLogging_FastRestart_IsNotReportedAsDuplicate(t *testing.T) {
 		for i := range 12 {
 			tc.sleep(3*time.Second + time.Duration(i)*23*time.Millisecond)
 			f := tc.follower()
-			f.kill()
+			if i%2 == 0 {
+				f = tc.leader()
+			}
+			[]func(){f.kill, f.stop, f.crash}[i%3]()
 			f.start()
 			tc.awaitReady()
 		}
-		if strings.Contains(log.String(), "cluster rejected this node") {
+		if strings.Contains(log.String(), "cluster rejected this node") || strings.Contains(log.String(), "duplicate_node") {
 			t.Errorf("%s", &log)
 		}
 	}, func(tc *testCluster) {
 		tc.configureDeps = func(d *Deps) {
-			d.Logger = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelError}))
+			d.Logger = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelInfo}))
 		}
 	})
 }

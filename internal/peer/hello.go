@@ -127,8 +127,8 @@ const (
 	CodeClusterFull         RejectionCode = "cluster_full"     // the cluster has reached its maximum number of nodes
 )
 
-// isTemporary reports whether the rejection needs no action from an operator, because its cause is that the rejecting
-// node is starting, is stopping or has moved.
+// isTemporary reports whether the rejection needs no action from an operator, because its cause is that one of the
+// nodes is starting, is stopping or has moved.
 func (c RejectionCode) isTemporary() bool {
 	return c == CodeWrongTargetNode || c == CodeNotBootstrapped || c == CodeUnavailable
 }

@@ -94,8 +94,8 @@ func (reg *Registry) verifyIncarnation(h Hello) (RejectionCode, string) {
 
 func duplicateNodeMessage(h Hello) string {
 	return fmt.Sprintf(
-		"another running process uses the same data (node %s, %s), unless that node has just restarted. "+
-			"To fix: if a copy is running, stop the copy and move its data directory away; when restarted, it will join as a new node",
+		"another running process uses the same data (node %s, %s). "+
+			"To fix: stop the copy and move its data directory away; when restarted, it will join as a new node",
 		h.NodeID, h.Name)
 }
 
@@ -136,6 +136,9 @@ func (r *registryEntry) mergeIncarnation(cur Incarnation) {
 	}
 	if cur.BootCount == prev.BootCount && prev.InstanceID != "" {
 		cur.InstanceID = prev.InstanceID
+	}
+	if cur.InstanceID != prev.InstanceID {
+		r.duplicateSeenAt = time.Time{}
 	}
 	cur.Term = max(prev.Term, cur.Term)
 	cur.CommitIndex = max(prev.CommitIndex, cur.CommitIndex)
@@ -253,7 +256,27 @@ func (m *Mux) verifyNodeNotCopied(h Hello, dialedAddr string) (RejectionCode, st
 	if m.probeForDuplicate(h, dialedAddr) {
 		return CodeDuplicateNode, duplicateNodeMessage(h)
 	}
-	return m.cfg.Registry.verifyIncarnation(h)
+	code, message := m.cfg.Registry.verifyIncarnation(h)
+	if code == CodeDuplicateNode && m.cfg.Registry.recordDuplicate(h.NodeID) < duplicateConfirmTimeout {
+		return CodeUnavailable, fmt.Sprintf("the previous process of %s was alive a moment ago: try again", h.displayName())
+	}
+	return code, message
+}
+
+// duplicateConfirmTimeout is how long a dead process can count as alive: first on the Raft leader, and then on the nodes
+// that go by the leader's list. Until it has passed, a second process may just be a quick restart.
+const duplicateConfirmTimeout = 2 * pingLivenessTimeout
+
+// recordDuplicate records that a second process uses the given node ID. It returns the time since that first happened
+// to the node's current process.
+func (reg *Registry) recordDuplicate(id string) time.Duration {
+	reg.mu.Lock()
+	defer reg.mu.Unlock()
+	r := reg.entryLocked(id)
+	if r.duplicateSeenAt.IsZero() {
+		r.duplicateSeenAt = time.Now()
+	}
+	return time.Since(r.duplicateSeenAt)
 }
 
 // probeForDuplicate reports whether a different process with the node ID in h responds at that node's last known

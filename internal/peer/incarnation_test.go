@@ -2,7 +2,6 @@ package peer
 
 import (
 	"net"
-	"strings"
 	"testing"
 	"time"
 
@@ -90,8 +89,8 @@ func TestVerifyIncarnation_QuickRestart_IsRejectedOnlyBriefly(t *testing.T) {
 		reg.verifyIncarnation(stopped)
 		reg.SetConnectedToLeader("n")
 
-		if _, message := reg.verifyIncarnation(restarted); !strings.Contains(message, "has just restarted") {
-			t.Errorf("the rejection does not mention a restart: %q", message)
+		if code, _ := reg.verifyIncarnation(restarted); code != CodeDuplicateNode {
+			t.Errorf("got code %q, want %q", code, CodeDuplicateNode)
 		}
 		time.Sleep(pingLivenessTimeout)
 		if code, _ := reg.verifyIncarnation(restarted); code != "" {
@@ -137,4 +136,19 @@ func TestRecordIncarnation_NewProcessIsBehind_DoesNotInheritProgress(t *testing.
 			t.Errorf("after a report of %+v: got %+v, want %+v", reported, got, copied)
 		}
 	}
+}
+
+func TestVerifyNodeNotCopied_OldProcessStaysAlive_ReportsDuplicateAfterTimeout(t *testing.T) {
+	runSimulated(t, func(t *testing.T, n *simnet.Net) {
+		b := openMux(t, n, "b", nil)
+		b.Registry().RecordIncarnation("id-a", Incarnation{InstanceID: "first", BootCount: 1})
+		second := Hello{Identity: Identity{NodeID: "id-a", Incarnation: Incarnation{InstanceID: "second", BootCount: 2}}}
+		for _, want := range []RejectionCode{CodeUnavailable, CodeDuplicateNode} {
+			b.Registry().SetConnectedToLeader("id-a")
+			if code, _ := b.verifyNodeNotCopied(second, ""); code != want {
+				t.Errorf("got code %q, want %q", code, want)
+			}
+			time.Sleep(duplicateConfirmTimeout)
+		}
+	})
 }

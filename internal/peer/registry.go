@@ -129,6 +129,7 @@ type Registry struct {
 type registryEntry struct {
 	NodeState
 	rolledBackInstanceID string                         // the process whose data was rolled back; it stays rejected
+	duplicateSeenAt      time.Time                      // when a second process first appeared beside the current one
 	conns                map[*idleTrackingConn]struct{} // accepted connections of all kinds
 	reverseConns         chan *reverseConn              // reverse connections that the node offers; created lazily
 }

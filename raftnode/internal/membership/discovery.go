@@ -271,7 +271,7 @@ func (d *discovery) recordProbeResponse(a probe.Result) {
 // A peer may also reject this node because of a duplicate node ID or a different cluster name. OnDialError records such
 // a rejection for the health report only while no leader is known. The missing leader may be the very node with the
 // duplicate ID, so only other peers can report the problem. While a leader is known, rejections by other peers are
-// ignored. They also occur for up to 3 seconds after this node restarts from a power failure.
+// ignored.
 func (m *Manager) OnDialError(id string, err error) {
 	if m.stopIfRolledBack(err) {
 		return
