@@ -259,7 +259,17 @@ func summarizeMembers(members []MemberStatus) (s memberSummary) {
 // lacksExpectedTolerance reports whether one more voter failure would cause quorum loss in a cluster that is meant to
 // tolerate a failure. It returns false for a cluster that was deliberately set up with only one or two voters.
 func (s *memberSummary) lacksExpectedTolerance(in Input) bool {
-	return s.failureTolerance == 0 && (s.voters > 2 || s.voters < min(in.TargetVoters, in.BootstrapExpect) || s.promotionPending(in))
+	return s.failureTolerance == 0 && (s.voters > 2 || s.voters < expectedVoters(in) || s.promotionPending(in))
+}
+
+// expectedVoters returns the number of voters that the cluster regains once all of its initial nodes are replaced. The
+// Raft leader promotes non-voters only to reach an odd number.
+func expectedVoters(in Input) int {
+	n := min(in.TargetVoters, in.BootstrapExpect)
+	if n%2 == 0 {
+		n--
+	}
+	return max(n, 1)
 }
 
 // promotionPending reports whether the cluster is about to promote a non-voter.
@@ -272,9 +282,9 @@ func (s *memberSummary) missingVoterAdvice(in Input) []string {
 	switch {
 	case s.promotionPending(in):
 		return []string{"a non-voter will be promoted to voter in a few seconds; no action is needed"}
-	case s.voters < min(in.TargetVoters, in.BootstrapExpect):
+	case s.voters < expectedVoters(in):
 		return []string{fmt.Sprintf("the cluster has %s, down from %d; start the missing nodes or add new ones, which are "+
-			"promoted to voter after a few seconds", formatCount(s.voters, "voter"), min(in.TargetVoters, in.BootstrapExpect))}
+			"promoted to voter after a few seconds", formatCount(s.voters, "voter"), expectedVoters(in))}
 	}
 	return nil
 }
