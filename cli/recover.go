@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/sidelock/sidelock/internal/peer"
 	"github.com/sidelock/sidelock/internal/version"
 	"github.com/sidelock/sidelock/raftnode"
 )
@@ -49,7 +50,8 @@ func (r *recoverCommand) Run(ctx context.Context, inv *invocation) error {
 		case s.CompetingClusterID != "" && !r.OtherClusterStopped:
 			return fmt.Errorf("nothing was done: cluster %s has replaced this one, and both would grant "+
 				"the same locks. To join that cluster, move %s away and start the sidecar again. To continue with this "+
-				"directory instead, stop all nodes of that cluster and add --other-cluster-stopped", s.CompetingClusterID, s.Dir)
+				"directory instead, stop all nodes of that cluster and add --other-cluster-stopped. "+
+				peer.QuorumCheckAdvice, s.CompetingClusterID, s.Dir)
 		}
 		inv.out.printLine(recoveryWarning, s.ClusterID)
 		if r.SkipConfirmation {
@@ -64,7 +66,8 @@ func (r *recoverCommand) Run(ctx context.Context, inv *invocation) error {
 		return err
 	}
 	inv.out.printLine("\nRecovered: this directory is now single-node cluster %s, which replaces %s. Every fencing token "+
-		"from now on is above %d.\nNext: start its sidecar as before. Then move the data directories of the other members "+
+		"from now on is above %d.\nNext: start its sidecar as before, and check with `sidelock status` that it has a quorum. "+
+		"Then move the data directories of the other members "+
 		"away, and start those with --cluster-state existing: they join as new members.",
 		result.ClusterID, result.OldClusterID, result.TokenFloor)
 	if r.SkipConfirmation {
@@ -122,5 +125,5 @@ WARNING: This turns the directory into a new cluster that replaces %s. It cannot
   - Committed writes that never reached this node are lost, so a lock that is still held may be granted
     again. Only fencing tokens, which keep increasing, protect the resource that it guards.
   - All other members must be stopped and never restarted with their old data: they could grant
-    the same locks. Move their data directories away, and start them with --cluster-state existing:
-    they rejoin as new members.`
+    the same locks. Once "sidelock status" shows that this node has a quorum, move their data
+    directories away, and start them with --cluster-state existing: they rejoin as new members.`

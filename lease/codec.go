@@ -21,7 +21,7 @@ func checkFormatVersion(format, supported uint8) error {
 		return fmt.Errorf("unsupported format version %d: %w", format, ErrNewerVersion)
 	case format < supported:
 		return fmt.Errorf(
-			"%w: format version %d predates the first release and is not supported. To fix: move the data directory away",
+			"%w: format version %d predates the first release and is not supported. To fix: run the build that wrote it",
 			ErrCorrupt, format)
 	}
 	return nil

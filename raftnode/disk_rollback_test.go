@@ -14,7 +14,7 @@ func (h *testHost) wantRollbackError() {
 	h.cluster.t.Helper()
 	select {
 	case err := <-h.fatalErrs:
-		if !strings.Contains(strings.ToLower(err.Error()), "move") || !strings.Contains(err.Error(), "rolled back") {
+		if !strings.Contains(err.Error(), "`sidelock status`") || !strings.Contains(err.Error(), "rolled back") {
 			h.cluster.t.Errorf("it does not say what to do: %v", err)
 		}
 	case <-time.After(20 * time.Second):

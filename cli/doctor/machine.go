@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sidelock/sidelock/internal/peer"
 	"github.com/sidelock/sidelock/internal/store"
 	"github.com/sidelock/sidelock/server/fdlimit"
 )
@@ -53,7 +54,8 @@ func (c *checker) checkDataDir(context.Context) {
 			dir, inspection.HolderPID)
 	case promise != nil && len(promise.NodeIDs) == 1 && !inspection.Membership.HadPeers && c.cfg.BootstrapExpect > 1:
 		c.reportFailure(CheckDataDir, "",
-			"move the directory away, or start it with --bootstrap-expect 1 and let the others join it (--cluster-state existing)",
+			"move the directory away, or start it with --bootstrap-expect 1 and let the others join it (--cluster-state existing). "+
+				peer.QuorumCheckAdvice,
 			"%s belongs to a single-node cluster, but --bootstrap-expect is %d", dir, c.cfg.BootstrapExpect)
 	default:
 		c.reportOK(CheckDataDir, "", "%s belongs to node %s, cluster %q", dir, inspection.NodeID, inspection.Membership.ClusterID)

@@ -127,7 +127,8 @@ func (c *checker) reportPeerProbe(result probe.Result, latency time.Duration) {
 		c.reportOK(CheckPeer, addr, "this is the local node")
 	case h.NodeID == localNodeID && localNodeID != "":
 		c.reportFailure(CheckPeer, addr,
-			"one of the two directories is a copy, or was restored from a backup; stop one node and move its directory away",
+			"one of the two directories is a copy, or was restored from a backup; stop one node and move its directory away. "+
+				peer.QuorumCheckAdvice,
 			"another process with this directory's identity (%s, %s) is running at this address", h.Name, h.NodeID)
 	case unreachable && dial.Op == "dial":
 		c.reportFailure(CheckPeer, addr, "start the sidecar there, open its peer port in firewalls, or correct --join", "%v", err)
@@ -139,7 +140,8 @@ func (c *checker) reportPeerProbe(result probe.Result, latency time.Duration) {
 			smaller = "this node"
 		}
 		c.reportFailure(CheckPeer, addr, "correct --join; or, if both should be in the same cluster, stop "+smaller+
-			", move its data directory away, and restart it", "%s belongs to cluster %s, but this node belongs to %s", h.Name,
+			", move its data directory away, and restart it. "+
+			peer.QuorumCheckAdvice, "%s belongs to cluster %s, but this node belongs to %s", h.Name,
 			h.ClusterID, localClusterID)
 	case h.Name == c.cfg.Node && localNodeID != "":
 		c.reportFailure(CheckPeer, addr, "give each sidecar its own --node",

@@ -118,7 +118,8 @@ func New(cfg Config, store Store, prober Prober) (*Bootstrapper, error) {
 		return nil,
 			fmt.Errorf(
 				"bootstrap cluster: the promise in the data directory (%s) does not list this node, %s. "+
-					"To fix: move the data directory away and restart", formatPromise(*promise), cfg.ID)
+					"To fix: move the data directory away and restart. "+
+					peer.QuorumCheckAdvice, formatPromise(*promise), cfg.ID)
 	}
 	b := &Bootstrapper{
 		cfg:          cfg,

@@ -98,7 +98,8 @@ func (o *observations) decideAfterPromise() (action, error) {
 			s.retractPromise = true
 		case n.Phase == PhaseJoined && !same:
 			s.waitReason = fmt.Sprintf("this node promised to bootstrap a cluster of %s, but %s at %s %s; waiting for a "+
-				"listed node to join that cluster. If none does, move the data directories of all listed nodes away and restart",
+				"listed node to join that cluster. If none does, and `sidelock status` shows a quorum on none of them, "+
+				"move the data directories of all listed nodes away and restart",
 				formatPromise(promise), id, n.Address, describeCommitment(n))
 		case n.Phase == PhaseJoined, n.Promise != nil && !same:
 			conflict = &ConflictError{
@@ -123,7 +124,8 @@ func (o *observations) decideAfterPromise() (action, error) {
 	}
 	return action{waitReason: "this node promised to bootstrap; waiting for the same promise from " +
 		strings.Join(missing, ", ") +
-		". If one of them is permanently lost, move the data directories of all nodes away and restart"}, nil
+		". If one of them is permanently lost, and `sidelock status` shows a quorum on no node, " +
+		"move the data directories of all nodes away and restart"}, nil
 }
 
 // decideBeforePromise returns the next action for a node that has not yet promised a member list. The node joins an

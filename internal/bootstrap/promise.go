@@ -90,7 +90,8 @@ type ConflictError struct {
 func (e *ConflictError) Error() string {
 	return fmt.Sprintf(
 		"this node promised to bootstrap a cluster of %s (cluster %s), but %s at %s %s. To fix: decide which cluster "+
-			"to keep; on each node outside it, stop sidelock, move the data directory away and restart",
+			"to keep; on each node outside it, stop sidelock, move the data directory away and restart. "+
+			peer.QuorumCheckAdvice,
 		formatPromise(e.LocalPromise), e.LocalPromise.ClusterID(), e.PeerID, e.Address, e.PeerCommitment)
 }
 
@@ -106,7 +107,8 @@ func (e *LostPromiseError) Error() string {
 	return fmt.Sprintf(
 		"cluster %s (seen at %s) lists this node, %s, as an initial member, but the promise is missing from its data directory, "+
 			"which was partially lost. To fix: stop this node, move its data directory away and restart; "+
-			"it will join the cluster as a new node", e.ClusterID, e.Address, e.ID)
+			"it will join the cluster as a new node. "+
+			peer.QuorumCheckAdvice, e.ClusterID, e.Address, e.ID)
 }
 
 func formatPromise(p Promise) string {

@@ -13,6 +13,11 @@ var ErrClosed = errors.New("peer port is closed")
 // addresses from discovery and then call Registry.SetEndpoint.
 var ErrNoAddress = errors.New("no address is known")
 
+// QuorumCheckAdvice is a sentence for every message that advises moving a data directory away. Several nodes can give
+// that advice at once, and following it on a quorum of them would destroy the cluster.
+const QuorumCheckAdvice = "Before you move a directory, check with `sidelock status` on another node that the cluster " +
+	"you keep has a quorum without it"
+
 // HelloError reports that a connection was rejected during the hello exchange.
 type HelloError struct {
 	Address         string
@@ -39,13 +44,15 @@ func foreignClusterMessage(a, b Identity) string {
 		if old.ClusterID != "" && slices.Contains(recovered.ReplacedClusterIDs, old.ClusterID) {
 			return fmt.Sprintf(
 				"%s belongs to cluster %q, which was replaced by recovery as %q; %s belongs to the new cluster. "+
-					"To fix: move the data directory of %[1]s away and restart it; it will join as a new member",
+					"To fix: move the data directory of %[1]s away and restart it; it will join as a new member. "+
+					QuorumCheckAdvice,
 				old.displayName(), old.ClusterID, recovered.ClusterID, recovered.displayName())
 		}
 	}
 	return fmt.Sprintf(
 		"%s belongs to cluster %q, but %s belongs to cluster %q. To fix: correct --join, "+
-			"or move away the data directory of the node that is in the wrong cluster",
+			"or move away the data directory of the node that is in the wrong cluster. "+
+			QuorumCheckAdvice,
 		a.displayName(), a.ClusterID, b.displayName(), b.ClusterID)
 }
 

@@ -75,7 +75,8 @@ func (reg *Registry) verifyIncarnation(h Hello) (RejectionCode, string) {
 			fmt.Sprintf(
 				"node %s (%s) has been superseded by a later start (last seen at boot %d, this is boot %d): "+
 					"its data directory was copied or rolled back, so it could vote twice. To fix: stop that process; "+
-					"if no other copy is running, move its data directory away and restart it to join as a new member",
+					"if no other copy is running, move its data directory away and restart it to join as a new member. "+
+					QuorumCheckAdvice,
 				h.NodeID, h.Name, prev.BootCount, cur.BootCount)
 	// Compare terms and log indexes only if the hello comes from a different process than the previous one. Hellos from
 	// a single process may arrive out of order, which would look like a rollback.
@@ -85,7 +86,8 @@ func (reg *Registry) verifyIncarnation(h Hello) (RejectionCode, string) {
 			fmt.Sprintf(
 				"the data directory of node %s (%s) is behind what that node reported earlier (now term %d and index %d, "+
 					"earlier term %d and index %d): it was rolled back and has lost votes or entries. "+
-					"To fix: move the directory away and restart the node to join as a new member",
+					"To fix: move the directory away and restart the node to join as a new member. "+
+					QuorumCheckAdvice,
 				h.NodeID, h.Name, cur.Term, cur.LastIndex, prev.Term, prev.CommitIndex)
 	}
 	r.mergeIncarnation(cur)
@@ -95,7 +97,8 @@ func (reg *Registry) verifyIncarnation(h Hello) (RejectionCode, string) {
 func duplicateNodeMessage(h Hello) string {
 	return fmt.Sprintf(
 		"another running process uses the same data (node %s, %s). "+
-			"To fix: stop the copy and move its data directory away; when restarted, it will join as a new node",
+			"To fix: stop the copy and move its data directory away; when restarted, it will join as a new node. "+
+			QuorumCheckAdvice,
 		h.NodeID, h.Name)
 }
 
@@ -202,14 +205,16 @@ func detectRollback(self Identity, h Hello) string {
 		return fmt.Sprintf(
 			"node %s (%s) reports that this node, %s, has been superseded by a later start (last seen at boot %d, "+
 				"this is boot %d): the data directory was copied or rolled back, so this node could vote twice. "+
-				"To fix: if no other copy is running, move the data directory away and restart to join as a new member",
+				"To fix: if no other copy is running, move the data directory away and restart to join as a new member. "+
+				QuorumCheckAdvice,
 			h.NodeID, h.Name, self.NodeID, seen.BootCount, cur.BootCount)
 	case seen.Term > cur.Term || seen.CommitIndex > cur.LastIndex:
 		return fmt.Sprintf(
 			"node %s (%s) reports that this node, %s, was once ahead of its current state (earlier term %d and index %d, "+
 				"now term %d and index %d): the data directory was copied or rolled back, or the machine was reverted to a snapshot, "+
 				"so votes or entries were lost. To fix: if no other copy is running, "+
-				"move the data directory away and restart to join as a new member",
+				"move the data directory away and restart to join as a new member. "+
+				QuorumCheckAdvice,
 			h.NodeID, h.Name, self.NodeID, seen.Term, seen.CommitIndex, cur.Term, cur.LastIndex)
 	}
 	return ""

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
+
+	"github.com/sidelock/sidelock/internal/peer"
 )
 
 // ErrInUse is returned by Open while another process has the directory open.
@@ -43,7 +45,8 @@ func (e *CorruptError) Error() string {
 	return fmt.Sprintf(
 		"%s: %s; this node's data cannot be trusted. To fix: stop the node, "+
 			"move its whole data directory away and restart it. "+
-			"It will rejoin as a new member if the other nodes have a quorum. "+
+			"It will rejoin as a new member "+
+			"if the other nodes have a quorum, so check that first with `sidelock status` on one of them. "+
 			"If they do not, use `sidelock recover` on a node whose data is intact. "+
 			"If this is the only node, its locks and leases are lost", where, e.Reason)
 }
@@ -60,7 +63,8 @@ type FormatError struct {
 }
 
 func (e *FormatError) Error() string {
-	return fmt.Sprintf("%s: %s. To fix: run %s, or move the whole data directory away to rejoin as a new member",
+	return fmt.Sprintf("%s: %s. To fix: run %s, or move the whole data directory away to rejoin as a new member. "+
+		peer.QuorumCheckAdvice,
 		e.File, e.Reason, appendReleaseVersion("the release of sidelock that wrote it", e.WriterVersion))
 }
 

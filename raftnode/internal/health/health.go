@@ -196,7 +196,8 @@ func remountAdvice(lost []string) string {
 func recoveryAdvice(sources, dir string) string {
 	return "only if the disks are permanently lost, use `sidelock recover` with the data of " + sources + ": (1) stop all " +
 		"nodes; (2) compare the remaining data using `sidelock recover --show --data-dir " + dir + "`; (3) on the machine with " +
-		"the highest term, then index, run `sidelock recover --data-dir " + dir + "` and start that node; (4) move the data " +
+		"the highest term, then index, run `sidelock recover --data-dir " + dir + "` and start that node; (4) once " +
+		"`sidelock status` shows that it has a quorum, move the data " +
 		"directories of all other nodes away and start them with --cluster-state existing. See " + quorumLossGuideURL
 }
 
@@ -376,7 +377,8 @@ func (s *memberSummary) credentialAdvice() string {
 
 // mergeClustersAdvice describes how to bring the nodes of two clusters back into one.
 func (s *memberSummary) mergeClustersAdvice() string {
-	const join = "to join %s cluster, stop %s node, move its data directory away, and restart it"
+	const join = "to join %s cluster, stop %s node, move its data directory away, and restart it. " +
+		peer.QuorumCheckAdvice
 	if s.failureTolerance >= 0 {
 		return fmt.Sprintf(join, "this", "that")
 	}
@@ -405,7 +407,8 @@ func (s *memberSummary) describeSplitBrain() (causes []string) {
 			toAbandon, join = "the cluster with fewer locks (`sidelock locks`)", "pointing to the other cluster"
 		}
 		causes = append(causes, fmt.Sprintf("%s at %s is in another cluster. Abandon %s: stop its nodes, move their data "+
-			"directories away, and restart them with --join %s. If both clusters are intended, give each its own --cluster-name",
+			"directories away, and restart them with --join %s. If both clusters are intended, give each its own --cluster-name. "+
+			peer.QuorumCheckAdvice,
 			r.NodeName, r.Address, toAbandon, join))
 	}
 	return causes

@@ -137,9 +137,11 @@ var foreignClusterWarnings = map[splitbrain.Relation]struct{ message, hint strin
 		"the copy started later and will shut down"},
 	splitbrain.RecoveredFromCopy: {
 		"another cluster was recovered from a copy of a member's data directory and grants the same locks",
-		"stop that cluster and move its data directories away"},
+		"stop that cluster and move its data directories away. " +
+			peer.QuorumCheckAdvice},
 	splitbrain.PossibleReplacement: {"all members of this proxy's cluster are unreachable, but another cluster responds",
-		"if that is this deployment's new cluster, restart this sidecar without its data directory; " +
+		"if that is this deployment's new cluster, and `sidelock status` shows a quorum there, " +
+			"restart this sidecar without its data directory; " +
 			"proxies switch automatically if both clusters have the same --cluster-name"},
 }
 
@@ -258,7 +260,8 @@ func (c *Config) splitBrainError(v splitbrain.Relation, by peer.Hello) error {
 		return StaleNodeError{fmt.Errorf("the data directory %s was recovered, but cluster %s has a Raft leader "+
 			"and grants the same locks (reported by node %s). "+
 			"To fix: move the data directory away and restart to join that cluster as a new member. "+
-			"To continue with this directory instead, first stop all sidecars of that cluster", dir, by.ClusterID, node)}
+			"To continue with this directory instead, first stop all sidecars of that cluster. "+
+			peer.QuorumCheckAdvice, dir, by.ClusterID, node)}
 	}
 	return nil
 }
@@ -266,7 +269,8 @@ func (c *Config) splitBrainError(v splitbrain.Relation, by peer.Hello) error {
 // NewClusterReplacedError returns the error for a node whose cluster has been replaced by another.
 func NewClusterReplacedError(cluster, dir, by string) error {
 	return StaleNodeError{fmt.Errorf("cluster %s, to which the data directory %s belongs, was replaced by cluster %s. "+
-		"To fix: move the data directory away and restart to join that cluster as a new member", cluster, dir, by)}
+		"To fix: move the data directory away and restart to join that cluster as a new member. "+
+		peer.QuorumCheckAdvice, cluster, dir, by)}
 }
 
 // NewClonedClusterError returns the error for a node whose cluster is a copy. The error names the given node, which
@@ -274,5 +278,6 @@ func NewClusterReplacedError(cluster, dir, by string) error {
 func NewClonedClusterError(dir, node string) error {
 	return StaleNodeError{fmt.Errorf("the data directory %s belongs to a copy of a cluster that has been running longer "+
 		"(node %s), and both would grant the same locks. To fix: move the directory away, or run the copy separately "+
-		"by starting all its sidecars with a different --cluster-name", dir, node)}
+		"by giving each of the two clusters a different --cluster-name. "+
+		peer.QuorumCheckAdvice, dir, node)}
 }

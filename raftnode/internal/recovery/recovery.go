@@ -213,12 +213,13 @@ func (s *SourceDir) checkRecoverable() error {
 	switch {
 	case s.ClusterID == "":
 		return fmt.Errorf("%s belongs to no cluster yet, so there is nothing to recover. "+
-			"To fix: start the node, or move the directory away", s.Dir)
+			"To fix: start the node", s.Dir)
 	case s.ReplacedByClusterID != "":
 		return fmt.Errorf(
 			"cluster %s, to which %s belongs, was already recovered as cluster %s. "+
 				"Recovering it again would create a second cluster that grants the same locks. "+
-				"To fix: move this directory away and restart the node to join the recovered cluster. "+
+				"To fix: check with `sidelock status` on one of its nodes that the recovered cluster has a quorum, "+
+				"then move this directory away and restart the node to join the recovered cluster. "+
 				"If that cluster has lost all its disks too, start every node with an empty directory",
 			s.ClusterID, s.Dir, s.ReplacedByClusterID)
 	case s.LastIndex == 0:

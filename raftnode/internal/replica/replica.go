@@ -170,7 +170,8 @@ func (r *Replica) Start(ctx context.Context) error {
 
 var errLogConflict = errors.New("the Raft leader's log is missing an entry that this node has applied: " +
 	"the data directories of a quorum were copied or rolled back, and committed changes are lost; " +
-	"move this node's data directory away, and restart the clients")
+	"move this node's data directory away, and restart the clients. " +
+	peer.QuorumCheckAdvice)
 
 // resetLastApplied starts from the newest snapshot, so that a restart does not hide a conflict with its entries.
 func (r *Replica) resetLastApplied(snapshots raft.SnapshotStore) error {
