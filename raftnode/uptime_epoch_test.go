@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -106,4 +107,29 @@ func TestUptimeEpoch_LeadersAlternate_NoNodeExits(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The restarted voters start a new epoch. If the proxy kept the old one, it would take them for a clone forever.
+func TestUptimeEpoch_AllVotersRestart_SurvivingProxyRejoins(t *testing.T) {
+	runCluster(t, 4, func(tc *testCluster) {
+		tc.awaitRoles(20*time.Second, 3, 0, 1)
+		tc.sleep(5 * time.Second)
+		proxy := tc.hostWithRole(Proxy)
+		tc.isolate(proxy)
+		voters := slices.DeleteFunc(slices.Clone(tc.hosts), func(h *testHost) bool { return h == proxy })
+		oldLeader := tc.leader()
+		for _, h := range voters {
+			h.kill()
+		}
+		for _, h := range voters {
+			if h != oldLeader { // so that the proxy has to search
+				h.start()
+			}
+		}
+		tc.sleep(15 * time.Second)
+		tc.net.HealAll()
+		tc.eventually(time.Minute, "the proxy joins the new epoch", func() bool {
+			return proxy.runningNode().peers.View().LeaderID == tc.leader().runningNode().self.ID
+		})
+	}, withThreeVoters(0))
 }

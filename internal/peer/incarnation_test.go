@@ -80,7 +80,7 @@ func TestVerifyIncarnation_DuplicateLiveProcess_IsRejected(t *testing.T) {
 }
 
 // The leader's last report may still list a node's previous process, so a quick restart looks like a duplicate. The
-// rejection must mention that case, and must end once the report is out of date.
+// rejection must end once the report is out of date.
 func TestVerifyIncarnation_QuickRestart_IsRejectedOnlyBriefly(t *testing.T) {
 	runSimulated(t, func(t *testing.T, _ *simnet.Net) {
 		stopped := Hello{Identity: Identity{NodeID: "n", Incarnation: Incarnation{InstanceID: "first", BootCount: 1}}}
