@@ -46,6 +46,8 @@ func TestHandover_SlowLeaderDisk_RequiresMuchFasterQuorum(t *testing.T) {
 		voters         int
 		leader, others time.Duration
 		followerDown   bool
+		followersCut   bool
+		barrierFirst   bool // the followers receive nothing during the first slow write
 		handovers      uint64
 		alarm          bool
 	}{
@@ -54,6 +56,8 @@ func TestHandover_SlowLeaderDisk_RequiresMuchFasterQuorum(t *testing.T) {
 		"somewhat slower":   {voters: 3, leader: 2 * time.Second, others: 500 * time.Millisecond},
 		"equally slow":      {voters: 3, leader: 1500 * time.Millisecond, others: 1500 * time.Millisecond},
 		"no quorum left":    {voters: 3, leader: 2 * time.Second, followerDown: true},
+		"all slow together": {voters: 3, leader: 1500 * time.Millisecond, others: 1500 * time.Millisecond, barrierFirst: true},
+		"followers apart":   {voters: 3, leader: 1500 * time.Millisecond, followersCut: true},
 		"only voter":        {voters: 1, leader: 4500 * time.Millisecond, alarm: true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -65,7 +69,13 @@ func TestHandover_SlowLeaderDisk_RequiresMuchFasterQuorum(t *testing.T) {
 				if test.followerDown {
 					tc.follower().crash()
 				}
+				if others := tc.otherHostNames(leader); test.followersCut {
+					tc.net.Partition(others[0], others[1])
+				}
 				delays.set(leader, test.leader, test.others)
+				if test.barrierFirst {
+					leader.runningNode().replica.Instance().Raft.Barrier(0)
+				}
 				for range 3 {
 					if took := leader.timeAcquire(); test.handovers > 0 && took > 2*time.Second {
 						t.Errorf("an acquire through the former leader took %v", took)

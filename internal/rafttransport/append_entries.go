@@ -76,14 +76,10 @@ func (s *rpcSender) sendChunkWithRetry(
 	if len(args.Entries) > 0 {
 		s.commitMonitor.recordEntriesSent(id, args.Entries)
 	}
-	start := time.Now()
 	for failures := 1; ; failures++ {
 		err := s.leaderStallError()
 		if err == nil {
 			err = s.sendAppendEntries(id, raftAddress(id), req, resp)
-		}
-		if err == nil && resp.Success && len(req.Entries) > 0 {
-			s.recordAck(id, req, start)
 		}
 		if err == nil && isHeartbeat(args) && s.commitMonitor.recordHeartbeatResponse(id, s.raftView()) {
 			s.cfg.Log.Error(ErrCommitStalled.Error())
@@ -133,6 +129,9 @@ func (s *rpcSender) sendAppendEntries(id raft.ServerID, to raft.ServerAddress, r
 		return err
 	}
 	*resp = got
+	if got.Success && len(req.Entries) > 0 {
+		s.recordAck(id, req.Entries[len(req.Entries)-1].Index)
+	}
 	if f := s.onAppendSuccess.Load(); f != nil && got.Success && got.Term == req.Term {
 		(*f)(id, got.Term, number, at)
 	}

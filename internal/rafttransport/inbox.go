@@ -28,6 +28,7 @@ type rpcInbox struct {
 	raftConsumer          chan raft.RPC   // to Raft's main thread
 	raftView              func() RaftView // returns nil before Transport.BindRaft
 	isLeaderDown          func() bool
+	serveProbe            func(raft.RPC, *raft.RequestPreVoteRequest)
 	raftBound             chan struct{} // signaled by Transport.BindRaft
 	logWriteStarted       chan struct{} // signaled when a StoreLogs call starts
 	appendReceived        chan struct{} // signaled when an AppendEntries request arrives
@@ -73,8 +74,8 @@ func (in *rpcInbox) dispatchLoop() {
 		case rpc := <-in.receivedRPCs:
 			in.observeClusterTime(rpc.Command)
 			in.observeLeader(rpc.Command)
-			if req, ok := rpc.Command.(*raft.RequestPreVoteRequest); ok && req.Term == 0 { // from probePeer
-				rpc.Respond(in.probeResponse(), nil)
+			if req, ok := rpc.Command.(*raft.RequestPreVoteRequest); ok && req.Term == 0 { // no candidate has this term
+				in.serveProbe(rpc, req)
 			} else if !in.ackHeartbeatDuringLogWrite(rpc) {
 				q.add(in.delayResponseUntilDurable(rpc))
 			}

@@ -34,36 +34,22 @@ type rpcSender struct {
 
 // followerProgress is how much of this node's log a peer has.
 type followerProgress struct {
-	lastIndex               uint64        // last entry that it acknowledged or that its snapshot contains
-	ackedAt                 time.Time     // when it acknowledged lastIndex
-	term                    uint64        // of the request that it acknowledged; 0 after a snapshot
-	appendDuration          time.Duration // of that request, including retries
-	receivingSnapshot       bool          // a snapshot is being sent to it
-	catchingUpAfterSnapshot bool          // it has the snapshot but not yet all later entries
+	lastIndex               uint64    // last entry that it acknowledged or that its snapshot contains
+	ackedAt                 time.Time // when it acknowledged lastIndex
+	receivingSnapshot       bool      // a snapshot is being sent to it
+	catchingUpAfterSnapshot bool      // it has the snapshot but not yet all later entries
 }
 
-// recordAck records that a peer has acknowledged the entries of a request that was first sent at the given time.
-func (s *rpcSender) recordAck(id raft.ServerID, req *raft.AppendEntriesRequest, sentAt time.Time) {
-	last := req.Entries[len(req.Entries)-1].Index
+// recordAck records that a peer has acknowledged the log up to index last.
+func (s *rpcSender) recordAck(id raft.ServerID, last uint64) {
 	before, _ := s.peerProgress.Load(id)
 	prev, _ := before.(followerProgress)
 	v := s.raftView()
 	s.peerProgress.Store(id, followerProgress{
 		lastIndex:               last,
 		ackedAt:                 time.Now(),
-		term:                    req.Term,
-		appendDuration:          time.Since(sentAt),
 		catchingUpAfterSnapshot: prev.catchingUpAfterSnapshot && v != nil && last < v.LastIndex(),
 	})
-}
-
-// LastAppendDuration returns how long a follower took to receive and sync its latest entries. caughtUp reports whether it
-// has acknowledged this node's whole log in the current term.
-func (s *rpcSender) LastAppendDuration(id raft.ServerID) (took time.Duration, caughtUp bool) {
-	value, _ := s.peerProgress.Load(id)
-	p, known := value.(followerProgress)
-	v := s.raftView()
-	return p.appendDuration, known && v != nil && p.term == v.CurrentTerm() && p.lastIndex == v.LastIndex()
 }
 
 // raftView returns the state of the local Raft instance, or nil if Transport.BindRaft has not been called yet.

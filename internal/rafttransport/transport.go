@@ -99,6 +99,9 @@ type Config struct {
 	// block until the state that the data depends on is durable. If it returns an error, the connection is closed.
 	BeforeSend func() error
 
+	// RewriteVote stores the current term and vote again, to measure the disk. If it is nil, the disk counts as slow.
+	RewriteVote func() error
+
 	// OnRaftRestartNeeded, if not nil, is called when raft's in-memory last index refers to entries that are no longer
 	// on disk, which can happen after a snapshot is installed. The only repair is to restart raft on the same
 	// directory. The callback must not block.
@@ -148,6 +151,7 @@ type Transport struct {
 	inbox rpcInbox
 
 	silentLeader atomic.Pointer[leaderSilence] // the last silence that outlasted a probe, if any
+	probingDisk  atomic.Bool                   // a call of Config.RewriteVote is in progress
 
 	cancel    context.CancelFunc // cancels rpcSender.ctx
 	closeOnce sync.Once
@@ -193,6 +197,7 @@ func New(cfg Config) (*Transport, error) {
 		raftConsumer:    make(chan raft.RPC),
 		raftView:        t.raftView,
 		isLeaderDown:    t.LeaderDown,
+		serveProbe:      t.serveProbe,
 		raftBound:       make(chan struct{}, 1),
 		logWriteStarted: make(chan struct{}, 1),
 		appendReceived:  make(chan struct{}, 1),

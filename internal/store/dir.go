@@ -60,8 +60,8 @@ type Dir struct {
 	membership   Membership
 
 	// lastSnapshotMillis is the Unix time in the most recently generated snapshot ID. It is guarded by membershipMu.
-	snapshotIndex      atomic.Uint64 // of the newest snapshot
 	lastSnapshotMillis int64
+	snapshotIndex      atomic.Uint64 // of the newest snapshot
 }
 
 // Open opens a data directory for exclusive use by this process. It creates the directory if necessary, verifies it,

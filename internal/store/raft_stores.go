@@ -224,6 +224,10 @@ func (d *Dir) LastTermAndIndex() (term, index uint64, err error) {
 	return entry.Term, last, err
 }
 
+// RewriteVote stores Raft's term and vote again without changing them, which takes as long as voting does. Any error has
+// been reported to Fatal.
+func (d *Dir) RewriteVote() error { return d.stable.rewrite() }
+
 // SaveTerm writes Raft's current term to disk, unless it is already there. The node must not send any message that
 // depends on the term until SaveTerm has returned nil. Any error has been reported to Fatal.
 func (d *Dir) SaveTerm() error { return d.stable.SaveTerm() }

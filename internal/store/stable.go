@@ -196,3 +196,12 @@ func (s *StableStore) updateAndSave(change func(next *raftState)) error {
 	}
 	return err
 }
+
+func (s *StableStore) rewrite() error {
+	s.writeSem <- struct{}{}
+	defer func() { <-s.writeSem }()
+	s.mu.Lock()
+	state := s.persisted
+	s.mu.Unlock()
+	return s.failStop.runDiskOp(s.file, opWriteRaftState, func() error { return s.saveToDisk(state) })
+}

@@ -74,9 +74,9 @@ func (c *peerContacts) get(id raft.ServerID) (sent time.Duration, known bool) {
 	return sent, known
 }
 
-// slowDiskFactor is how many times as long as the followers' writes a leader's write must take before the leader hands
-// over. An election and the start of a term take about this many syncs, so a smaller difference is not worth a handover.
-const slowDiskFactor = 10
+// slowDiskFactor is how many times as long as the other voters' votes a leader's write must take before the leader hands
+// over. An election and the start of a term cost about this many votes, so a smaller difference is not worth a handover.
+const slowDiskFactor = 5
 
 // slowLogWrite reports whether the current write to the log has exceeded slowWriteTimeout, and when it started.
 func (r *Replica) slowLogWrite() (since time.Time, slow bool) {
@@ -84,41 +84,32 @@ func (r *Replica) slowLogWrite() (since time.Time, slow bool) {
 	return since, writing && time.Since(since) > r.cfg.Timing.slowWriteTimeout()
 }
 
-// handOverIfDiskIsSlow transfers the leadership, once per write, if a quorum of other voters is waiting only for this
-// leader's disk. See docs/adr/0029.
-//
-// raft's own transfer needs its main thread, so the TimeoutNow request (Raft thesis, section 3.10) is sent directly.
+// handOverIfDiskIsSlow tries to transfer the leadership when a write becomes slow, and again each time its age has
+// doubled. See docs/adr/0029.
 func (m *raftMonitor) handOverIfDiskIsSlow() {
 	since, slow := m.slowLogWrite()
-	if !slow || m.runningTerm == nil || since.Equal(m.handedOverWrite) {
+	age, term := time.Since(since), m.runningTerm
+	if !slow || term == nil || since.Equal(m.slowWriteStart) && age < 2*m.slowWriteAge {
 		return
 	}
+	m.slowWriteStart, m.slowWriteAge = since, age
 	c, _ := m.instance.Configuration()
-	faster := m.votersFasterThan(c, time.Since(since)/slowDiskFactor)
-	to := m.hooks.TransferTarget(faster)
-	if to == "" || 2*len(faster.Servers) <= CountVoters(c) {
-		return
+	if to := m.hooks.TransferTarget(c); to != "" {
+		m.instance.wg.Go(func() { m.handOverIfFaster(term, to, age/slowDiskFactor) })
 	}
-	m.handedOverWrite = since
-	m.cfg.OnSlowDisk()
-	m.cfg.Log.Warn("transferring Raft leadership because this node's disk is slow", "to", m.hooks.NameOf(string(to)))
-	m.instance.wg.Go(func() {
-		req := raft.TimeoutNowRequest{RPCHeader: m.instance.Transport.RPCHeader()}
-		if err := m.instance.Transport.TimeoutNow(to, "", &req, new(raft.TimeoutNowResponse)); err != nil {
-			m.cfg.Log.Warn("failed to transfer Raft leadership", "err", err)
-		}
-	})
 }
 
-// votersFasterThan returns the responsive voters that have this leader's whole log, and stored its end within limit.
-func (m *raftMonitor) votersFasterThan(c raft.Configuration, limit time.Duration) (faster raft.Configuration) {
-	for _, s := range c.Servers {
-		took, caughtUp := m.instance.Transport.LastAppendDuration(s.ID)
-		at, acked := m.contacts.get(s.ID)
-		responsive := acked && m.cfg.Clock.SinceBoot()-at < m.cfg.Timing.quorumContactTimeout()
-		if s.Suffrage == raft.Voter && responsive && caughtUp && took <= limit {
-			faster.Servers = append(faster.Servers, s)
-		}
+// handOverIfFaster transfers the leadership if the target has a quorum whose disks store a vote within limit. raft's own
+// transfer needs its main thread, so the TimeoutNow request (Raft thesis, section 3.10) is sent directly.
+func (r *Replica) handOverIfFaster(l *LeaderTerm, to raft.ServerID, limit time.Duration) {
+	transport := l.Instance.Transport
+	if !transport.PeerCanTakeOver(to, limit) || !l.IsCurrent() || !r.IsRaftLeader() {
+		return
 	}
-	return faster
+	r.cfg.OnSlowDisk()
+	r.cfg.Log.Warn("transferring Raft leadership because this node's disk is slow", "to", r.hooks.NameOf(string(to)))
+	req := raft.TimeoutNowRequest{RPCHeader: transport.RPCHeader()}
+	if err := transport.TimeoutNow(to, "", &req, new(raft.TimeoutNowResponse)); err != nil {
+		r.cfg.Log.Warn("failed to transfer Raft leadership", "err", err)
+	}
 }

@@ -63,7 +63,9 @@ type raftMonitor struct {
 	stopRunningTerm func()          // nil if no term is running
 	termDone        <-chan struct{} // closed when the running term should be stopped
 	initRetryAt     time.Time       // no term is started before this time
-	handedOverWrite time.Time       // start of the last log write that caused a handover
+
+	slowWriteStart time.Time     // start of the last log write that caused an attempt to hand over
+	slowWriteAge   time.Duration // its age at the last attempt
 
 	cancelReverseConns   map[raft.ServerID]context.CancelFunc // by member; see updateReverseConnOffers
 	prewarmedConfigIndex uint64                               // index of the last configuration whose voters were prewarmed

@@ -130,6 +130,7 @@ func (r *Replica) Start(ctx context.Context) error {
 		LeaderProbeTimeout:   r.cfg.Timing.leaderProbeTimeout(),
 		TimeSinceBoot:        r.cfg.Clock.SinceBoot,
 		BeforeSend:           r.cfg.Dir.SaveTerm,
+		RewriteVote:          r.cfg.Dir.RewriteVote,
 		IsReplayingLog:       r.IsReplayingLog,
 		ClusterTime: func(term uint64) int64 {
 			now, _ := inst.leaderTime.claimTerm(term)
