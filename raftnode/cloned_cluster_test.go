@@ -97,3 +97,39 @@ func TestClonedCluster_LeftoverNodeReachesOriginal_IsRejected(t *testing.T) {
 		tc.eventually(2*alarm.RecurrenceWindow, "the alarm is cleared", func() bool { return !hasAlarm() })
 	}, withThreeVoters(0))
 }
+
+// A voter of the drill has the ID of an original voter and a higher boot count. It probes the others while that voter is away.
+func TestClonedCluster_LeftoverVoter_DoesNotSupersedeOriginal(t *testing.T) {
+	dns := newPodDNS(t, 0)
+	runCluster(t, 3, func(tc *testCluster) {
+		tc.sleep(5 * time.Second)
+		drill := tc.cloneCluster(dns, tc.hosts)
+		defer drill.stopHosts()
+		for _, h := range drill.hosts {
+			dns.set(h.name, true)
+			tc.net.Partition(h.name, tc.otherHostNames(nil)...)
+			h.start()
+		}
+		drill.awaitReady()
+		tc.sleep(5 * time.Second)
+		drill.stopHosts()
+
+		for _, h := range tc.hosts {
+			dns.set(h.name, true)
+		}
+		original, stray := tc.hosts[0], drill.hosts[0]
+		tc.net.HealAll()
+		stray.start()
+		tc.isolate(original)
+		tc.sleep(6 * time.Second)
+		tc.net.HealAll()
+		tc.awaitReady()
+		tc.mustAcquire(original, lockCommand("a", "first", time.Hour, 1))
+
+		original.stop()
+		tc.sleep(6 * time.Second)
+		stray.stop()
+		original.start()
+		tc.awaitReady()
+	}, withThreeVoters(0))
+}

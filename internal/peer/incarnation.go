@@ -60,7 +60,7 @@ func (c *idleTrackingConn) idleTime() time.Duration {
 
 // verifyIncarnation compares the incarnation in h with the one that the registry remembers for the same node. It
 // returns a rejection code and message if the sender is a duplicate process or its data directory was rolled back.
-// Otherwise it records the new incarnation and returns an empty code.
+// Otherwise it returns an empty code, and records the incarnation unless a new process is only probing this address.
 func (reg *Registry) verifyIncarnation(h Hello) (RejectionCode, string) {
 	reg.mu.Lock()
 	defer reg.mu.Unlock()
@@ -90,7 +90,11 @@ func (reg *Registry) verifyIncarnation(h Hello) (RejectionCode, string) {
 					QuorumCheckAdvice,
 				h.NodeID, h.Name, cur.Term, cur.LastIndex, prev.Term, prev.CommitIndex)
 	}
-	r.mergeIncarnation(cur)
+	// A probe of an address does not say what its sender remembers about this node, so it may come from a copy of the
+	// cluster. Recording that process would lock out the original for good.
+	if !isOtherProcess || h.Kind != KindProbe || h.TargetNodeID != "" {
+		r.mergeIncarnation(cur)
+	}
 	return "", ""
 }
 
