@@ -87,6 +87,9 @@ func (m *Mux) clientHandshake(
 		}
 		return nil, Hello{}, err
 	}
+	if k != KindProbe {
+		m.cfg.Registry.addDialedConn(tracked, h)
+	}
 	return conn, h, nil
 }
 
@@ -170,12 +173,13 @@ func (m *Mux) verifyHelloResponse(conn net.Conn, self Identity, k ConnKind, addr
 // dialedConn is an outbound connection that is tracked so that Mux.Close can close it.
 type dialedConn struct {
 	net.Conn
-	mux *Mux
+	mux   *Mux
+	entry *registryEntry // of the remote node, once it is verified; guarded by Registry.mu
 }
 
 // trackDialedConn registers an outbound connection so that Mux.Close closes it. If the Mux is already closed,
 // trackDialedConn closes the connection and returns ErrClosed.
-func (m *Mux) trackDialedConn(c net.Conn) (net.Conn, error) {
+func (m *Mux) trackDialedConn(c net.Conn) (*dialedConn, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.closed {
@@ -191,6 +195,7 @@ func (d *dialedConn) Close() error {
 	d.mux.mu.Lock()
 	delete(d.mux.conns, d)
 	d.mux.mu.Unlock()
+	d.mux.cfg.Registry.removeDialedConn(d)
 	return d.Conn.Close()
 }
 

@@ -150,12 +150,49 @@ func (r *registryEntry) mergeIncarnation(cur Incarnation) {
 	cur.Term = max(prev.Term, cur.Term)
 	cur.CommitIndex = max(prev.CommitIndex, cur.CommitIndex)
 	r.Incarnation = cur
+	if cur.BootCount > prev.BootCount {
+		r.closeSupersededConns()
+	}
+}
+
+// closeSupersededConns closes the connections from and to earlier processes of the node. Such a process may still be
+// running, and could otherwise vote without another hello. Registry.mu must be held, so they close in the background.
+func (r *registryEntry) closeSupersededConns() {
+	for c := range r.conns {
+		if c.bootCount < r.Incarnation.BootCount {
+			go c.Close()
+		}
+	}
+	for c, bootCount := range r.dialedConns {
+		if bootCount < r.Incarnation.BootCount {
+			go c.Close()
+		}
+	}
+}
+
+// addDialedConn registers a connection to the process that sent h, so that it closes when that process is superseded.
+func (reg *Registry) addDialedConn(c *dialedConn, h Hello) {
+	reg.mu.Lock()
+	defer reg.mu.Unlock()
+	c.entry = reg.entryLocked(h.NodeID)
+	if c.entry.dialedConns == nil {
+		c.entry.dialedConns = map[*dialedConn]uint64{}
+	}
+	c.entry.dialedConns[c] = h.Incarnation.BootCount
+	c.entry.closeSupersededConns()
+}
+
+func (reg *Registry) removeDialedConn(c *dialedConn) {
+	reg.mu.Lock()
+	defer reg.mu.Unlock()
+	if c.entry != nil {
+		delete(c.entry.dialedConns, c)
+	}
 }
 
 // trackConn registers a connection whose hello was accepted, so that the registry can tell when the remote process last
-// sent data. The caller must use the returned connection instead of c, and call done when it has closed. The caller
-// must also close the connections in stale, which come from earlier processes of the same node.
-func (reg *Registry) trackConn(c net.Conn, h Hello) (tracked net.Conn, stale []net.Conn, done func()) {
+// sent data. The caller must use the returned connection instead of c, and call done when it has closed.
+func (reg *Registry) trackConn(c net.Conn, h Hello) (tracked net.Conn, done func()) {
 	conn := &idleTrackingConn{
 		Conn:       c,
 		instanceID: h.Incarnation.InstanceID,
@@ -165,13 +202,9 @@ func (reg *Registry) trackConn(c net.Conn, h Hello) (tracked net.Conn, stale []n
 	reg.mu.Lock()
 	defer reg.mu.Unlock()
 	r := reg.entryLocked(h.NodeID)
-	for other := range r.conns {
-		if other.bootCount < conn.bootCount {
-			stale = append(stale, other.Conn)
-		}
-	}
 	r.conns[conn] = struct{}{}
-	return conn, stale, func() {
+	r.closeSupersededConns()
+	return conn, func() {
 		reg.mu.Lock()
 		defer reg.mu.Unlock()
 		delete(r.conns, conn)

@@ -60,7 +60,7 @@ func TestVerifyIncarnation_DuplicateLiveProcess_IsRejected(t *testing.T) {
 
 		direct := NewRegistry(nil)
 		direct.verifyIncarnation(first)
-		_, _, done := direct.trackConn(near, first)
+		_, done := direct.trackConn(near, first)
 		if code, _ := direct.verifyIncarnation(second); code != CodeDuplicateNode {
 			t.Errorf("duplicate of a directly connected node: got %q, want CodeDuplicateNode", code)
 		}
@@ -149,6 +149,33 @@ func TestVerifyNodeNotCopied_OldProcessStaysAlive_ReportsDuplicateAfterTimeout(t
 				t.Errorf("got code %q, want %q", code, want)
 			}
 			time.Sleep(duplicateConfirmTimeout)
+		}
+	})
+}
+
+// Raft keeps idle connections. Over those, a process that was only cut off could vote alongside the copy that replaced it.
+func TestRecordIncarnation_NewProcess_ClosesConnectionsOfOldProcess(t *testing.T) {
+	runSimulated(t, func(t *testing.T, n *simnet.Net) {
+		a := openMux(t, n, "a", func(_ *Config, id *Identity) { id.Incarnation = Incarnation{InstanceID: "first", BootCount: 1} })
+		b := openMux(t, n, "b", nil)
+		a.Handle(KindRaft, echo)
+		b.Handle(KindRaft, echo)
+		conns := map[string]net.Conn{}
+		for to, from := range map[string]*Mux{"a": b, "b": a} {
+			from.Registry().SetEndpoint("id-"+to, Endpoint{Address: to + ":5626"})
+			conn, _, err := from.Dial(timeoutContext(t, time.Second), KindRaft, "id-"+to)
+			if err != nil {
+				t.Fatal(err)
+			}
+			conns[to] = conn
+		}
+		b.Registry().RecordIncarnation("id-a", Incarnation{InstanceID: "second", BootCount: 2})
+		time.Sleep(time.Second)
+		for to, conn := range conns {
+			conn.Write([]byte{1})
+			if _, err := conn.Read(make([]byte, 1)); err == nil {
+				t.Errorf("the connection to %s still works", to)
+			}
 		}
 	})
 }

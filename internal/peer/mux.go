@@ -243,11 +243,8 @@ func (m *Mux) serveConn(c net.Conn) {
 			handler(conn, h)
 			return
 		}
-		tracked, stale, done := m.cfg.Registry.trackConn(conn, h)
+		tracked, done := m.cfg.Registry.trackConn(conn, h)
 		defer done()
-		for _, c := range stale {
-			c.Close()
-		}
 		handler(tracked, h)
 	}
 }

@@ -131,6 +131,7 @@ type registryEntry struct {
 	rolledBackInstanceID string                         // the process whose data was rolled back; it stays rejected
 	duplicateSeenAt      time.Time                      // when a second process first appeared beside the current one
 	conns                map[*idleTrackingConn]struct{} // accepted connections of all kinds
+	dialedConns          map[*dialedConn]uint64         // with the boot count of the remote process; created lazily
 	reverseConns         chan *reverseConn              // reverse connections that the node offers; created lazily
 }
 
