@@ -129,7 +129,7 @@ func (reg *Registry) RecordIncarnation(id string, cur Incarnation) {
 }
 
 // mergeIncarnation merges cur into the remembered incarnation of the node. It ignores an incarnation from an earlier
-// boot and never lowers the term or commit index. Registry.mu must be held.
+// boot or from a copy with the same boot count, and never lowers the term or commit index. Registry.mu must be held.
 func (r *registryEntry) mergeIncarnation(cur Incarnation) {
 	prev := r.Incarnation
 	if cur.BootCount < prev.BootCount {
@@ -138,11 +138,8 @@ func (r *registryEntry) mergeIncarnation(cur Incarnation) {
 	// A process must not inherit progress that it never made, or it would take that for proof of its own rollback. The
 	// report of a proxy has no last index.
 	if prev.InstanceID != "" && cur.InstanceID != prev.InstanceID &&
-		(cur.Term < prev.Term || max(cur.LastIndex, cur.CommitIndex) < prev.CommitIndex) {
+		(cur.BootCount == prev.BootCount || cur.Term < prev.Term || max(cur.LastIndex, cur.CommitIndex) < prev.CommitIndex) {
 		return
-	}
-	if cur.BootCount == prev.BootCount && prev.InstanceID != "" {
-		cur.InstanceID = prev.InstanceID
 	}
 	if cur.InstanceID != prev.InstanceID {
 		r.duplicateSeenAt = time.Time{}

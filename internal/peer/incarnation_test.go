@@ -179,3 +179,14 @@ func TestRecordIncarnation_NewProcess_ClosesConnectionsOfOldProcess(t *testing.T
 		}
 	})
 }
+
+// A copy and the original have the same boot count if each was started once after the copy was made.
+func TestRecordIncarnation_CopyWithSameBootCount_DoesNotStopOriginal(t *testing.T) {
+	original := Identity{NodeID: "a", Incarnation: Incarnation{InstanceID: "original", BootCount: 2, Term: 3, LastIndex: 10}}
+	reg := NewRegistry(nil)
+	reg.RecordIncarnation("a", original.Incarnation)
+	reg.RecordIncarnation("a", Incarnation{InstanceID: "copy", BootCount: 2, Term: 4, LastIndex: 20, CommitIndex: 20})
+	if reason := detectRollback(original, Hello{TargetNodeID: "a", LastSeenReceiverIncarnation: reg.Get("a").Incarnation}); reason != "" {
+		t.Error(reason)
+	}
+}
