@@ -319,7 +319,7 @@ func (reg *Registry) recordDuplicate(id string) time.Duration {
 }
 
 // probeForDuplicate reports whether a different process with the node ID in h responds at that node's last known
-// address. It sends a probe only if the process that sent h is new to this node.
+// address. It sends a probe only if the process that sent h is new to this node. It raises an alarm if both are running.
 func (m *Mux) probeForDuplicate(h Hello, dialedAddr string) bool {
 	last := m.cfg.Registry.Get(h.NodeID)
 	if last.Address == "" || last.Address == dialedAddr || last.Incarnation.InstanceID == h.Incarnation.InstanceID {
@@ -334,5 +334,12 @@ func (m *Mux) probeForDuplicate(h Hello, dialedAddr string) bool {
 		return false
 	}
 	conn.Close()
-	return remote.ClusterID == h.ClusterID && remote.Incarnation.InstanceID != h.Incarnation.InstanceID
+	isDuplicate := remote.ClusterID == h.ClusterID && remote.Incarnation.InstanceID != h.Incarnation.InstanceID
+	// A hello from an earlier boot may have been sent just before a restart, so it does not prove that two processes run.
+	if isDuplicate && h.Incarnation.BootCount >= remote.Incarnation.BootCount {
+		m.cfg.Alarms.RaiseFor(alarm.HistoryConflict, alarm.RecurrenceWindow, fmt.Sprintf(
+			"two processes use the data of %s, at %s and %s. Stop the copy before you restart any node, and see %s",
+			remote.Name, last.Address, h.Address, copiedDataGuideURL))
+	}
+	return isDuplicate
 }

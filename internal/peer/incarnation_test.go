@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sidelock/sidelock/internal/alarm"
 	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
@@ -188,5 +189,22 @@ func TestRecordIncarnation_CopyWithSameBootCount_DoesNotStopOriginal(t *testing.
 	reg.RecordIncarnation("a", Incarnation{InstanceID: "copy", BootCount: 2, Term: 4, LastIndex: 20, CommitIndex: 20})
 	if reason := detectRollback(original, Hello{TargetNodeID: "a", LastSeenReceiverIncarnation: reg.Get("a").Incarnation}); reason != "" {
 		t.Error(reason)
+	}
+}
+
+// After a restart, a hello of the previous process may still be waiting to be read. It has a lower boot count.
+func TestVerifyNodeNotCopied_OtherProcessResponds_RaisesAlarmUnlessRestarted(t *testing.T) {
+	for bootCount, want := range map[uint64]bool{1: false, 2: true, 3: true} {
+		runSimulated(t, func(t *testing.T, n *simnet.Net) {
+			a := openMux(t, n, "a", func(_ *Config, id *Identity) { id.Incarnation = Incarnation{InstanceID: "running", BootCount: 2} })
+			b := openMux(t, n, "b", func(c *Config, _ *Identity) { c.Alarms = new(alarm.Set) })
+			b.Registry().SetEndpoint("id-a", Endpoint{Address: "a:5626"})
+			h := a.cfg.Identity().newHello(KindProbe, "")
+			h.Incarnation = Incarnation{InstanceID: "other", BootCount: bootCount}
+			code, _ := b.verifyNodeNotCopied(h, "")
+			if got := alarm.Contains(b.cfg.Alarms.Active(), alarm.HistoryConflict); got != want || code != CodeDuplicateNode {
+				t.Errorf("boot %d: got code %q and alarm %v, want alarm %v", bootCount, code, got, want)
+			}
+		})
 	}
 }
