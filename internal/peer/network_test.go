@@ -59,6 +59,7 @@ func TestResolve_FirstDNSServerDown_LaterDialsSucceed(t *testing.T) {
 			t.Errorf("the next dial: %s after %v", got, took)
 		}
 		time.Sleep(10 * time.Second)
+		synctest.Wait() // orders the reads of the background lookup before the next write
 		r.delay, r.addr = 0, netip.MustParseAddr("10.0.0.2")
 		if got, _ := find(); got != "10.0.0.2:5626" {
 			t.Errorf("after DNS responds: got %s, want 10.0.0.2:5626", got)
