@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/sidelock/sidelock/client"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/test/support/simnet"
 )
@@ -18,6 +19,8 @@ var ExternalHooks struct {
 	// Programs starts client programs that run until fault injection stops. The finish function waits for them and
 	// checks the lock ownership that they observed.
 	Programs func(*NemesisRun) (finish func())
+	// SetClock makes a client use a test clock.
+	SetClock func(*client.Client, func() time.Duration)
 }
 
 // NemesisRun describes one period of fault injection to the client programs of a simulation.

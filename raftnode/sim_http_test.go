@@ -16,6 +16,7 @@ import (
 func init() {
 	raftnode.ExternalHooks.Serve = serveHTTPAPI
 	raftnode.ExternalHooks.Programs = runPrograms
+	raftnode.ExternalHooks.SetClock = setClock
 }
 
 // serveHTTPAPI serves the API of a node until stop is called.

@@ -107,14 +107,20 @@ func (n *Node) runProgramOnce(args []string) CommandResult {
 func (c *Cluster) StartBackgroundProgram(path string, args ...string) (log string) {
 	c.t.Helper()
 	log = filepath.Join(c.rootDir, filepath.Base(path)+".log")
-	p, err := launchProcess(path, log, nil, args)
+	startBackgroundProcess(c.t, path, log, args...)
+	return log
+}
+
+func startBackgroundProcess(t testing.TB, path, log string, args ...string) *process {
+	t.Helper()
+	p, err := launchProcess(startProcess, path, log, nil, args)
 	if err != nil {
-		c.t.Fatalf("start %s: %v", path, err)
+		t.Fatalf("start %s: %v", path, err)
 	}
-	c.t.Cleanup(func() {
+	t.Cleanup(func() {
 		// The process may already have exited.
 		_ = p.cmd.Process.Kill()
 		<-p.done
 	})
-	return log
+	return p
 }

@@ -2,6 +2,7 @@ package testcluster
 
 import (
 	"bytes"
+	"io"
 	"net"
 	"sync"
 	"time"
@@ -15,6 +16,9 @@ type faultGate struct {
 	delay         time.Duration
 	changed       chan struct{} // closed and replaced when cut or delay changes
 	conns         map[*proxyConn]struct{}
+
+	stallDials bool               // new connections never reach the target
+	filters    []func(*proxyConn) // attach socket filters to an established connection
 }
 
 func newFaultGate() *faultGate {
@@ -95,6 +99,14 @@ func (g *faultGate) addConn(client net.Conn) *proxyConn {
 	return p
 }
 
+func (g *faultGate) attachFilters(p *proxyConn) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, attach := range g.filters {
+		attach(p)
+	}
+}
+
 // abort closes both connections with a reset.
 func (p *proxyConn) abort() { p.close(true) }
 
@@ -128,6 +140,13 @@ func (p *proxyConn) connect(target string, prefix []byte) bool {
 			return false
 		}
 	}
+	p.gate.mu.Lock()
+	stalled := p.gate.stallDials
+	p.gate.mu.Unlock()
+	if stalled {
+		_, _ = io.Copy(io.Discard, p.client) // until the client gives up
+		return false
+	}
 	server, err := net.DialTimeout("tcp", target, requestTimeout)
 	if err != nil {
 		return false
@@ -135,6 +154,7 @@ func (p *proxyConn) connect(target string, prefix []byte) bool {
 	p.mu.Lock()
 	p.server = server
 	p.mu.Unlock()
+	p.gate.attachFilters(p)
 	select {
 	case <-p.done: // aborted before p.server was set
 		server.Close()

@@ -37,6 +37,8 @@ type Node struct {
 
 	streamTimeout time.Duration // for opening a stream; 0 means requestTimeout
 
+	startCommand func(*exec.Cmd) error // nil means startProcess
+
 	mu      sync.Mutex
 	process *process // most recent process; nil before the first Start
 	paused  bool
@@ -58,7 +60,11 @@ func (n *Node) Start(extra ...string) {
 	if n.proxy != nil {
 		n.proxy.listen(n.t)
 	}
-	p, err := launchProcess(n.programPath(), n.logPath, n.Env, slices.Concat(n.serveArgs(), n.args, extra))
+	start := n.startCommand
+	if start == nil {
+		start = startProcess
+	}
+	p, err := launchProcess(start, n.programPath(), n.logPath, n.Env, slices.Concat(n.serveArgs(), n.args, extra))
 	if err != nil {
 		n.t.Fatalf("start %s: %v", n.Name, err)
 	}
@@ -87,7 +93,7 @@ func (n *Node) programPath() string {
 	return n.Program
 }
 
-func launchProcess(path, log string, env, args []string) (*process, error) {
+func launchProcess(start func(*exec.Cmd) error, path, log string, env, args []string) (*process, error) {
 	out, err := os.OpenFile(log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return nil, err
@@ -97,7 +103,7 @@ func launchProcess(path, log string, env, args []string) (*process, error) {
 	p.cmd.Stdout, p.cmd.Stderr = out, out
 	p.cmd.Env = append([]string{"PATH=" + os.Getenv("PATH"), "HOME=" + filepath.Dir(log)}, env...)
 	p.cmd.SysProcAttr = sysProcAttr()
-	if err := startProcess(p.cmd); err != nil {
+	if err := start(p.cmd); err != nil {
 		return nil, err
 	}
 	go func() {
