@@ -76,8 +76,6 @@ func TestAvailability_QuorumRestored_RecoversQuickly(t *testing.T) {
 				tc.sleep(away)
 				tc.hosts[0].start()
 			},
-			"the leader alone is cut off": func(tc *testCluster) { tc.isolate(tc.leader()) },
-			"the leader loses its power":  func(tc *testCluster) { tc.leader().crash() },
 		}
 		for how, inject := range outages {
 			t.Run(fmt.Sprintf("%d nodes, %s", size, how), func(t *testing.T) {

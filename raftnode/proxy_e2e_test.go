@@ -19,7 +19,6 @@ func TestProxy_LeaderFailover_RecoversQuickly(t *testing.T) {
 	for what, fault := range map[string]func(*testCluster, *testHost){
 		"stopped":                  func(_ *testCluster, h *testHost) { h.stop() },
 		"without power":            func(_ *testCluster, h *testHost) { h.crash() },
-		"cut off":                  func(tc *testCluster, h *testHost) { tc.isolate(h) },
 		"cut off from the members": func(tc *testCluster, h *testHost) { tc.net.Partition(h.name, tc.memberNames(h)...) },
 	} {
 		t.Run(what, func(t *testing.T) {

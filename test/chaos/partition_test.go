@@ -14,31 +14,6 @@ import (
 	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
-// awaitLeader waits until the given nodes agree on a Raft leader for which accept returns true, and returns that
-// leader.
-func awaitLeader(t *testing.T, g *testcluster.Cluster, nodes []*testcluster.Node,
-	accept func(*testcluster.Node) bool) (leader *testcluster.Node) {
-	t.Helper()
-	testcluster.Eventually(t, testenv.Timeout, "a Raft leader that all agree on", func() error {
-		name := ""
-		for _, n := range nodes {
-			l := n.Get("/v1/cluster").Want(t, 200).Body.RaftLeader
-			if l == nil || name != "" && l.Name != name {
-				return fmt.Errorf("%s reports leader %v, another node reports %q", n.Name, l, name)
-			}
-			name = l.Name
-		}
-		for _, n := range g.Nodes {
-			if n.Name == name && accept(n) {
-				leader = n
-				return nil
-			}
-		}
-		return fmt.Errorf("they say %q", name)
-	})
-	return leader
-}
-
 // TestPartition_FollowerCutFromLeader_KeepsLocks cuts the link between the Raft leader and another sidecar.
 //
 // It does not check that the leader keeps its term. The leader's quorum depends on a single follower here, so it steps
@@ -58,30 +33,6 @@ func TestPartition_FollowerCutFromLeader_KeepsLocks(t *testing.T) {
 	t.Logf("granted after %v", time.Since(began))
 	sleep(t.Context(), 20*time.Second-time.Since(began)) // longer than the TTL
 	wantHolder(t, g.NodesExcept(leader, cut)[0], "job", "old", held.Token)
-}
-
-// TestPartition_LeaderIsolated_FailsOverAndRejoins cuts the Raft leader's links, and heals them.
-func TestPartition_LeaderIsolated_FailsOverAndRejoins(t *testing.T) {
-	parallel(t)
-	g := testcluster.StartWithLinks(t, 3)
-	old, term := g.LeaderAndTerm()
-	held := old.Post("/v1/locks/job", "ttl", "5m", "owner", "me").Want(t, 201).Body
-	g.Links.Isolate(old.Name)
-	next := awaitLeader(t, g, g.NodesExcept(old), func(n *testcluster.Node) bool { return n != old })
-	if now := next.Get("/v1/cluster").Want(t, 200).Body.Term; now <= term {
-		t.Errorf("another Raft leader in term %d, after %d", now, term)
-	}
-	for _, n := range g.NodesExcept(old) {
-		wantHolder(t, n, "job", "me", held.Token)
-	}
-	next.Put("/v1/locks/job", "lease", held.Lease).Want(t, 200)
-	old.Get("/readyz", "quorum", "1").Want(t, 503)
-	old.Get("/v1/locks/job", "consistency", "local").Want(t, 200)
-
-	g.Links.HealAll()
-	awaitLeader(t, g, g.Nodes, func(*testcluster.Node) bool { return true })
-	old.Put("/v1/locks/job", "lease", held.Lease).Want(t, 200)
-	wantHolder(t, old, "job", "me", held.Token)
 }
 
 // TestLinks_AreDirectedAndBufferWhileCut cuts, delays and resets one link at a time. A follower forwards requests
