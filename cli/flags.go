@@ -261,7 +261,7 @@ func readConfigFile(path string, flags *pflag.FlagSet) (map[string]flagSetting, 
 		if flag.Value.(*flagValue).field.Kind() == reflect.Slice && value.Kind == yaml.SequenceNode {
 			err = value.Decode(&items)
 			for i := 0; i < len(items) && flag.Value.(*flagValue).hasTag("names"); i++ {
-				if !strings.Contains(items[i], "*") { // appendNames rejects a wildcard unless the user has quoted it
+				if !hasInnerAsterisk(items[i]) { // appendNames rejects such an item unless the user has quoted it
 					items[i] = strconv.Quote(items[i]) // each item is exactly one name
 				}
 			}

@@ -56,8 +56,10 @@ func nameAsArgument(name string) string {
 // nameListItemPattern matches the first item of a comma-separated list, and the comma that follows it.
 var nameListItemPattern = regexp.MustCompile(`^\s*(?:("(?:[^"\\]|\\.)*")|([^",\s][^,]*?))\s*(,|$)`)
 
-// appendNames is like appendCommaSeparated, but an item may be quoted as by [formatName]. An asterisk requires quotes,
-// because it is more likely meant as a wildcard, which is not supported.
+func hasInnerAsterisk(item string) bool { return strings.Contains(strings.TrimSuffix(item, "*"), "*") }
+
+// appendNames is like appendCommaSeparated, but an item may be quoted as by [formatName]. An asterisk before the end
+// requires quotes, because it is more likely meant as a wildcard, which is supported only at the end.
 func appendNames(list *[]string, text string) (err error) {
 	for rest := text; ; {
 		m := nameListItemPattern.FindStringSubmatch(rest)
@@ -65,8 +67,9 @@ func appendNames(list *[]string, text string) (err error) {
 			return fmt.Errorf("%q has an empty item or misplaced quotes", text)
 		}
 		name := m[2]
-		if strings.Contains(name, "*") {
-			return fmt.Errorf("%q looks like a wildcard: list each name, or put a literal name in double quotes", name)
+		if hasInnerAsterisk(name) {
+			return fmt.Errorf("%q has a wildcard before its end: use a prefix such as order-*, or put"+
+				" a literal name in double quotes", name)
 		}
 		if m[1] != "" {
 			if name, err = strconv.Unquote(m[1]); err != nil {

@@ -66,7 +66,7 @@ func TestEnclosingRunFencingToken_UnusualNames_MatchExactly(t *testing.T) {
 func TestAppendNames_QuotedItems_AreNotSplit(t *testing.T) {
 	for text, want := range map[string]string{
 		`a, b/c`: "a|b/c", `"a,b", " c ",d`: "a,b| c |d", `"a*",a"b`: `a*|a"b`, `"a\\b"`: `a\b`, `a\b`: `a\b`,
-		`a*`: "", `"a`: "", `"a"b`: "", `a,`: "", `"a",`: "",
+		`a*`: "a*", `a*b`: "", `a**`: "", `"a`: "", `"a"b`: "", `a,`: "", `"a",`: "",
 	} {
 		var got []string
 		if err := appendNames(&got, text); (err != nil) != (want == "") || err == nil && strings.Join(got, "|") != want {
@@ -96,13 +96,13 @@ func TestElect_NameWithColon_PrintsOnlyReasonOfLoss(t *testing.T) {
 	p.out.await(t, `(?m)  lost      "app: boss"  token 17  expired$`)
 }
 
-func TestConfigFile_MetricsNames_AreLiteralButNotWildcards(t *testing.T) {
-	got := mustServe(t, nil, "--config", writeConfigFile(t, `metrics-names: ["a,b", ' c', '"d*"']`)).MetricsNames
-	if want := []string{"a,b", " c", "d*"}; !slices.Equal(got, want) {
+func TestConfigFile_MetricsNames_AreNamesOrPrefixes(t *testing.T) {
+	got := mustServe(t, nil, "--config", writeConfigFile(t, `metrics-names: ["a,b", ' c', '"d*e"', "f,*"]`)).MetricsNames
+	if want := []string{"a,b", " c", "d*e", "f,*"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
-	mustRejectServe(t, nil, []string{"--config", writeConfigFile(t, "metrics-names: [web.*]")},
-		[]string{`"web.*" looks like a wildcard`})
+	mustRejectServe(t, nil, []string{"--config", writeConfigFile(t, "metrics-names: [web.*.a]")},
+		[]string{`"web.*.a" has a wildcard`})
 }
 
 // Any client of the lock can choose the job and the schedule that the advice repeats.

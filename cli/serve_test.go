@@ -121,7 +121,7 @@ func TestServe_BadValue_NamesFlag(t *testing.T) {
 		{"no voters", nil, "--voters 0", []string{"--voters: 0 is not between 1 and 7"}},
 		{"even voters", nil, "--voters 4", []string{"--voters: 4 voters tolerate no more failures than 3"}},
 		{"timing", nil, "--raft-timing quick", []string{`--raft-timing: "quick" is not one of fast, lan, wan`}},
-		{"a pattern of names", nil, "--metrics-names ok,a*", []string{`--metrics-names: "a*"`}},
+		{"a pattern of names", nil, "--metrics-names ok,a*b", []string{`--metrics-names: "a*b"`}},
 		{"an invalid name", nil, "--metrics-names ok,..", []string{`--metrics-names: ".."`}},
 		{"too many names", nil, "--metrics-names " + strings.Join(numberedNames("n", 101), ","), []string{"--metrics-names: has 101 items"}},
 		{"drain without unit", nil, "--drain-timeout 25", []string{"--drain-timeout: ", "such as 500ms, 30s"}},

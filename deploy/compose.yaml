@@ -19,6 +19,7 @@ x-sidecar: &sidecar
     SIDELOCK_BOOTSTRAP_EXPECT: "3"
     SIDELOCK_JOIN: pod-1:5626,pod-2:5626,pod-3:5626
     SIDELOCK_ALLOW_HOST: pod-1,pod-2,pod-3 # Prometheus scrapes these names
+    SIDELOCK_METRICS_NAMES: scheduler,nightly,uploads,volume,cleanup,daily,mail,mailer
     SIDELOCK_PEER_ADDR: 0.0.0.0:5626
     SIDELOCK_PEER_SECRET_FILE: /secret/peer.secret
   read_only: true

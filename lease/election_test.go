@@ -123,3 +123,13 @@ func TestPriority_ForLockOrTooHigh_IsRejected(t *testing.T) {
 	r.want(r.do(acquire("l", "a", priority(1))), InvalidRequest)
 	r.want(r.do(campaign("e", "a", priority(MaxPriority+1))), InvalidRequest)
 }
+
+func TestResourceCounts_RevokedLeader_DoesNotLead(t *testing.T) {
+	r := newFixture(t)
+	token := r.do(campaign("sched", "a")).Token
+	r.do(campaign("sched", "b"))
+	r.want(r.do(Command{Op: OpForceRelease, Kind: KindElection, Name: "sched", Token: token}), OK)
+	if holders, waiters, found := r.s.ResourceCounts(KindElection, "sched"); holders != 0 || waiters != 1 || !found {
+		t.Errorf("got %d holders and %d waiters, found %v; want 0, 1 and true", holders, waiters, found)
+	}
+}

@@ -15,8 +15,10 @@ var (
 	fsyncBuckets = []float64{.0001, .0002, .0005, .001, .002, .005, .01, .02, .05, .1, .25, .5, 1, 2, 5, 10}
 	// A batch holds at most 1,024 commands.
 	batchSizeBuckets = prometheus.ExponentialBuckets(1, 2, 11)
-	// A client may wait for a lock for up to 24 h.
-	grantWaitBuckets = []float64{.001, .005, .01, .05, .1, .5, 1, 5, 15, 60, 300, 900, 3600, 21600, 86400}
+	// Without its time in the queue, an acquire takes one commit, or up to the request timeout during a failover.
+	acquireBuckets = []float64{.001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5}
+	// A client may wait for a lock for up to 24 h, and few jobs hold one for longer.
+	waitAndHoldBuckets = []float64{.001, .005, .01, .05, .1, .5, 1, 5, 15, 60, 300, 900, 3600, 21600, 86400}
 	// The renewal margin is the fraction of the TTL that was left at a renewal. It is near 2/3 for a client that renews
 	// after each third of its TTL, and near 0 if the lease had almost expired.
 	renewalMarginBuckets = []float64{.01, .05, .1, .2, .3, .4, .5, .6, .7, .8, .9, 1}

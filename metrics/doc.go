@@ -8,11 +8,11 @@
 //
 // # Aggregation
 //
-// Every node exposes the same series. There are three kinds, and the help text of each series indicates how to
-// aggregate it across nodes:
+// A node omits the values that it does not know. There are three kinds of series, and their help text indicates how to
+// aggregate them across nodes:
 //
 //   - Per-node values, such as requests, fsyncs and commit latency. Sum them or view them per node.
-//   - Replicated state, such as leases, held locks and waiters. Every node reports the same value, apart from
+//   - Replicated state, such as leases, held locks and waiters. Every replica reports the same value, apart from
 //     replication lag. Use max, never sum.
 //   - Events in the replicated state, such as a grant or a lease expiry. Every node applies them, but only the Raft
 //     leader in whose term they occur counts them, so sum them across nodes. A node that replays its log at startup

@@ -15,6 +15,7 @@ const UnknownValue = -1
 //
 // Each field with a gauge tag is exported as a series of that name. A name with the suffix _total is exported as a
 // counter. The tag nodes:"max" marks a value that is the same on every node, and adds a note to its help text.
+// The tag needs:"state" omits the series unless HasState is true, and needs:"log" omits it on a proxy.
 type Gauges struct {
 	Ready                    bool    `gauge:"ready" help:"1 if this node has joined, has caught up, is accepted by the cluster and is not shutting down, as in /readyz."`
 	HasRaftLeader            bool    `gauge:"raft_has_leader" help:"1 if this node knows a Raft leader."`
@@ -22,9 +23,9 @@ type Gauges struct {
 	HealthyVoters            int     `gauge:"raft_healthy_voters" help:"Voters that are alive and caught up. Absent if unknown." nodes:"max"`
 	FailureTolerance         int     `gauge:"raft_failure_tolerance" help:"Number of additional voters that can fail before the cluster loses quorum. Absent if unknown." nodes:"max"`
 	Term                     uint64  `gauge:"raft_term" help:"Raft term." nodes:"max"`
-	LastIndex                uint64  `gauge:"raft_last_index" help:"Index of the last log entry."`
-	CommitIndex              uint64  `gauge:"raft_commit_index" help:"Highest log index that this node knows to be committed."`
-	AppliedIndex             uint64  `gauge:"raft_applied_index" help:"Highest log index that this node has applied."`
+	LastIndex                uint64  `gauge:"raft_last_index" help:"Index of the last log entry." needs:"log"`
+	CommitIndex              uint64  `gauge:"raft_commit_index" help:"Highest log index that this node knows to be committed." needs:"log"`
+	AppliedIndex             uint64  `gauge:"raft_applied_index" help:"Highest log index that this node has applied." needs:"log"`
 	OldestUncommittedSeconds float64 `gauge:"raft_commit_wait_seconds" help:"Age of the oldest log entry that this node, as Raft leader, has not committed, in seconds. 0 if there is none."`
 	ReplicaStaleness         float64 `gauge:"replica_staleness_seconds" help:"Age of the data that a local read returns, in seconds."`
 
@@ -41,25 +42,26 @@ type Gauges struct {
 	Connections    int `gauge:"connections" help:"Open client connections."`
 	MaxConnections int `gauge:"connections_limit" help:"Maximum number of open client connections. At the limit, idle connections are closed."`
 
+	HasState bool // the node has a replica that has caught up since it started
+
 	// Replicated state, as far as this node has applied it.
-	Leases              int    `gauge:"leases" help:"Active leases." nodes:"max"`
+	Leases              int    `gauge:"leases" help:"Active leases." nodes:"max" needs:"state"`
 	MaxLeases           uint64 `gauge:"leases_limit" help:"Maximum number of leases." nodes:"max"`
-	LocksHeld           int    `gauge:"locks_held" help:"Locks that are held." nodes:"max"`
-	ElectionsWithLeader int    `gauge:"elections_with_leader" help:"Elections that have a leader." nodes:"max"`
-	Waiters             int    `gauge:"waiters" help:"Leases queued for a lock or an election." nodes:"max"`
-	StateBytes          uint64 `gauge:"state_bytes" help:"Size of names, owners, metadata and candidates' values in bytes, including overhead." nodes:"max"`
+	LocksHeld           int    `gauge:"locks_held" help:"Locks that are held." nodes:"max" needs:"state"`
+	ElectionsWithLeader int    `gauge:"elections_with_leader" help:"Elections that have a leader." nodes:"max" needs:"state"`
+	StateBytes          uint64 `gauge:"state_bytes" help:"Size of names, owners, metadata and candidates' values in bytes, including overhead." nodes:"max" needs:"state"`
 	MaxStateBytes       uint64 `gauge:"state_limit_bytes" help:"Limit on sidelock_state_bytes." nodes:"max"`
 
-	OldestLockAgeSeconds float64 `gauge:"oldest_lock_age_seconds" help:"Seconds for which the oldest grant of a lock has been held, or 0 if no lock is held. Elections are not included. Absent on a proxy." nodes:"max"`
+	OldestLockAgeSeconds float64 `gauge:"oldest_lock_age_seconds" help:"Seconds for which the oldest grant of a lock has been held, or 0 if no lock is held. Elections are not included." nodes:"max" needs:"state"`
 
-	LockValues             int    `gauge:"values" help:"Locks that have a value." nodes:"max"`
-	LockValueBytes         uint64 `gauge:"value_bytes" help:"Size of lock values in bytes, including overhead." nodes:"max"`
+	LockValues             int    `gauge:"values" help:"Locks that have a value." nodes:"max" needs:"state"`
+	LockValueBytes         uint64 `gauge:"value_bytes" help:"Size of lock values in bytes, including overhead." nodes:"max" needs:"state"`
 	MaxTotalLockValueBytes uint64 `gauge:"value_limit_bytes" help:"Limit on sidelock_value_bytes: a quarter of sidelock_state_limit_bytes." nodes:"max"`
 
-	RoundHistories    int    `gauge:"round_histories" help:"Locks whose rounds are recorded: one for each scheduled job." nodes:"max"`
+	RoundHistories    int    `gauge:"round_histories" help:"Locks whose rounds are recorded: one for each scheduled job." nodes:"max" needs:"state"`
 	MaxRoundHistories uint64 `gauge:"round_histories_limit" help:"Limit on sidelock_round_histories, in proportion to sidelock_state_limit_bytes." nodes:"max"`
 
-	FeatureLevel uint32 `gauge:"feature_level" help:"Feature level of the cluster. It increases one day after all nodes are upgraded." nodes:"max"`
+	FeatureLevel int `gauge:"feature_level" help:"Feature level of the cluster. It increases one day after all nodes are upgraded." nodes:"max"`
 
 	DataDirBytes        int64 `gauge:"data_dir_size_bytes" help:"Size of the data directory in bytes."`
 	FilesystemFreeBytes int64 `gauge:"filesystem_free_bytes" help:"Free bytes on the file system of the data directory."`
@@ -76,7 +78,9 @@ type Gauges struct {
 	Alarms         map[string]bool        // whether each type of alarm is active
 	NodesByRole    map[string]int         // nil if unknown
 	Certificates   map[string]Certificate // by use: "peer", "ca" or "api"
-	Holds          HoldCounts             // holds open on this node
+	Holds          map[string]HoldCounts  // holds open on this node, by kind
+	Waiters        map[string]int         // by kind; nil if unknown
+	Leaderships    map[string]bool        // whether a candidate on this node leads, by listed name
 	Resources      []Resource             // resources selected for their own series
 	Rounds         []Round                // up to MaxOverdueJobs overdue jobs, and MaxOnTimeJobs others
 	// OmittedOverdueJobs counts the overdue jobs that are not in Rounds, by API key prefix.
@@ -132,16 +136,10 @@ func (gc gaugeCollector) Collect(ch chan<- prometheus.Metric) {
 		}
 		ch <- prometheus.MustNewConstMetric(desc, valueType, v)
 	}
-	for field, value := range reflect.ValueOf(g).Fields() {
-		name := field.Tag.Get("gauge")
-		help := field.Tag.Get("help")
-		if field.Tag.Get("nodes") == "max" {
-			help += helpSuffixMax
-		}
-		if v := gaugeValue(value); name != "" && v != UnknownValue && (v != 0 || !strings.Contains(name, "_limit")) {
-			emit(name, v, nil, help)
-		}
+	if !g.isProxy() { // a follower exports zeros, so that rate() sees its first events as Raft leader
+		gc.metrics.resources.collectGrants(ch)
 	}
+	emitTaggedFields(emit, &g)
 	if g.ClusterID != "" {
 		emit("cluster_info", 1, prometheus.Labels{"cluster_id": g.ClusterID},
 			"Cluster ID; the value is always 1."+helpSuffixMax)
@@ -170,24 +168,56 @@ func (gc gaugeCollector) Collect(ch chan<- prometheus.Metric) {
 		emit("certificate_renewal_timestamp_seconds", c.RenewAt, prometheus.Labels{"use": use},
 			"Unix time after which a certificate should be replaced, by use: peer, ca or api.")
 	}
-	for state, count := range map[string]int{
-		"waiting": g.Holds.Waiting, "holding": g.Holds.Holding, "jeopardy": g.Holds.InJeopardy,
-	} {
-		emit("holds", float64(count), prometheus.Labels{"state": state},
-			"Open hold streams, by state: waiting, holding, or jeopardy (not renewed for half of the TTL).")
-	}
+	emitHoldersAndWaiters(emit, &g)
 	emitRounds(emit, g.Rounds)
 	for prefix, count := range g.OmittedOverdueJobs {
 		emit("round_overdue_omitted_jobs", float64(count), prometheus.Labels{"prefix": prefix},
 			"Overdue jobs that have no round series because there are too many, by the longest API key prefix that "+
 				"covers them."+helpSuffixMax)
 	}
+}
+
+func (g *Gauges) isProxy() bool { return g.MembershipRole == "proxy" }
+
+// emitTaggedFields exports the fields that have a gauge tag and a known value.
+func emitTaggedFields(emit func(string, float64, prometheus.Labels, string), g *Gauges) {
+	for field, value := range reflect.ValueOf(*g).Fields() {
+		if needs := field.Tag.Get("needs"); needs == "state" && !g.HasState || needs == "log" && g.isProxy() {
+			continue
+		}
+		name := field.Tag.Get("gauge")
+		help := field.Tag.Get("help")
+		if field.Tag.Get("nodes") == "max" {
+			help += helpSuffixMax
+		}
+		if v := gaugeValue(value); name != "" && v != UnknownValue && (v != 0 || !strings.Contains(name, "_limit")) {
+			emit(name, v, nil, help)
+		}
+	}
+}
+
+// emitHoldersAndWaiters exports the gauges that are labeled with a kind or a listed name.
+func emitHoldersAndWaiters(emit func(string, float64, prometheus.Labels, string), g *Gauges) {
+	for kind, holds := range g.Holds {
+		for state, count := range map[string]int{"waiting": holds.Waiting, "holding": holds.Holding, "jeopardy": holds.InJeopardy} {
+			emit("holds", float64(count), prometheus.Labels{"kind": kind, "state": state},
+				"Open holds, by state: waiting, holding, or jeopardy (not renewed for half of the TTL).")
+		}
+	}
+	for kind, count := range g.Waiters {
+		emit("waiters", float64(count), prometheus.Labels{"kind": kind},
+			"Leases that are queued for a lock, or are standbys in an election."+helpSuffixMax)
+	}
+	for name, leads := range g.Leaderships {
+		emit("election_is_leader", gaugeValue(reflect.ValueOf(leads)), prometheus.Labels{"name": name},
+			"1 if a candidate on this node leads an election listed in --metrics-names, as in /health/leader.")
+	}
 	for _, n := range g.Resources {
 		labels := prometheus.Labels{"kind": n.Kind, "name": n.Name}
 		emit("resource_holders", float64(n.Holders), labels,
 			"Holders of each lock or election listed in --metrics-names."+helpSuffixMax)
 		emit("resource_waiters", float64(n.Waiters), labels,
-			"Waiters for each lock or election listed in --metrics-names."+helpSuffixMax)
+			"Waiters for each lock, or standbys in each election, listed in --metrics-names."+helpSuffixMax)
 	}
 }
 

@@ -13,33 +13,28 @@ import (
 // Metrics holds the metrics of one node. Its methods are safe for concurrent use and do not block. Methods that
 // record an event allocate only for new label values.
 type Metrics struct {
-	registry         *prometheus.Registry
-	gaugeSource      atomic.Pointer[func() Gauges]
-	labeledResources map[string]bool // resource names used as labels; read-only
+	registry    *prometheus.Registry
+	gaugeSource atomic.Pointer[func() Gauges]
+	resources   *resourceMetrics
 
-	requests            *prometheus.CounterVec
-	requestSeconds      *prometheus.HistogramVec
-	commitSeconds       prometheus.Histogram
-	commandsPerBatch    prometheus.Histogram
-	fsyncSeconds        prometheus.Histogram
-	leaderChanges       prometheus.Counter
-	membershipChanges   *prometheus.CounterVec
-	grants              *prometheus.CounterVec
-	grantWaitSeconds    prometheus.Histogram
-	grantsEnded         *prometheus.CounterVec
-	renewalMargin       prometheus.Histogram
-	expiryDelaySeconds  prometheus.Histogram
-	holdsInJeopardy     prometheus.Counter
-	relayedRequests     prometheus.Counter
-	pipelineRequests    prometheus.Counter
-	pipelineRejections  prometheus.Counter
-	budgetRejections    *prometheus.CounterVec
-	resourceGrants      *prometheus.CounterVec
-	resourceGrantsEnded *prometheus.CounterVec
+	requests           *prometheus.CounterVec
+	requestSeconds     *prometheus.HistogramVec
+	commitSeconds      prometheus.Histogram
+	commandsPerBatch   prometheus.Histogram
+	fsyncSeconds       prometheus.Histogram
+	leaderChanges      prometheus.Counter
+	membershipChanges  *prometheus.CounterVec
+	renewalMargin      prometheus.Histogram
+	expiryDelaySeconds prometheus.Histogram
+	holdsInJeopardy    *prometheus.CounterVec
+	relayedRequests    prometheus.Counter
+	pipelineRequests   prometheus.Counter
+	pipelineRejections prometheus.Counter
+	budgetRejections   *prometheus.CounterVec
 }
 
 // MaxLabeledResources bounds the number of series that are labeled with a resource name. An operator may select at most
-// this many resources for their own series.
+// this many names and prefixes.
 const MaxLabeledResources = 100
 
 // These limits bound the number of jobs that have the round series, because clients choose the names of jobs.
@@ -50,9 +45,11 @@ const (
 
 // New creates the metrics and registers them with reg, along with the Go runtime and process collectors. The versions
 // map provides the labels of sidelock_build_info. The names argument lists the locks and elections that get their own
-// series. New panics if reg already has a metric with the same name, so each node needs its own registry.
+// series, by name or by prefix; see [ParsePrefix].
+//
+// New panics if reg already has a metric with the same name, so each node needs its own registry.
 func New(reg *prometheus.Registry, versions map[string]string, names []string) *Metrics {
-	m := newEventMetrics(reg)
+	m := newEventMetrics(reg, names)
 	reg.MustRegister(
 		collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
@@ -64,7 +61,7 @@ func New(reg *prometheus.Registry, versions map[string]string, names []string) *
 		}, func() float64 { return 1 }),
 		gaugeCollector{m},
 	)
-	m.initSeriesAtZero(names)
+	m.initSeriesAtZero()
 	return m
 }
 
@@ -91,24 +88,12 @@ func (m *Metrics) Handler() http.Handler {
 
 // initSeriesAtZero creates, with the value 0, every series whose labels are known in advance. Prometheus would
 // otherwise first see such a series at 1, and rate() would miss its first event.
-func (m *Metrics) initSeriesAtZero(names []string) {
+func (m *Metrics) initSeriesAtZero() {
 	for _, change := range []string{"added", "promoted", "demoted", "removed"} {
 		m.membershipChanges.WithLabelValues(change)
 	}
-	reasons := []string{"expired", "released", "disconnected", "client_silent", "force_released", "transferred"}
-	for _, reason := range reasons {
-		m.grantsEnded.WithLabelValues(reason)
-	}
-	for _, kind := range []string{"lock", "election"} {
-		m.grants.WithLabelValues(kind)
-		for _, name := range names {
-			m.labeledResources[name] = true
-			m.resourceGrants.WithLabelValues(kind, name)
-			for _, reason := range reasons {
-				m.resourceGrantsEnded.WithLabelValues(kind, name, reason)
-			}
-		}
-	}
+	m.holdsInJeopardy.WithLabelValues(kindLock)
+	m.holdsInJeopardy.WithLabelValues(kindElection)
 }
 
 const namespace = "sidelock"
@@ -120,11 +105,11 @@ const (
 	helpSuffixSum = " Counted by the Raft leader only: sum over nodes."
 )
 
-func newEventMetrics(reg *prometheus.Registry) *Metrics {
+func newEventMetrics(reg *prometheus.Registry, names []string) *Metrics {
 	factory := promauto.With(reg)
 	return &Metrics{
-		registry:         reg,
-		labeledResources: map[string]bool{},
+		registry:  reg,
+		resources: newResourceMetrics(factory, names),
 
 		requests: factory.NewCounterVec(counterOpts("requests_total",
 			"API requests, by operation and result code. `client_gone`: the client disconnected before the response."),
@@ -143,19 +128,13 @@ func newEventMetrics(reg *prometheus.Registry) *Metrics {
 				"A node that sees more changes than its peers has an unreliable network link.")),
 		membershipChanges: factory.NewCounterVec(counterOpts("membership_changes_total",
 			"Members that this node, as Raft leader, added, promoted, demoted or removed."), []string{"change"}),
-		grants: factory.NewCounterVec(counterOpts("grants_total",
-			"Grants of locks and elections."+helpSuffixSum), []string{"kind"}),
-		grantWaitSeconds: factory.NewHistogram(histogramOpts("grant_wait_seconds",
-			"Seconds that clients waited for a lock or an election, if it was not free."+helpSuffixSum, grantWaitBuckets)),
-		grantsEnded: factory.NewCounterVec(counterOpts("grants_ended_total",
-			"Lock and election grants that have ended, by reason."+helpSuffixSum), []string{"reason"}),
 		renewalMargin: factory.NewHistogram(histogramOpts("renewal_margin_ratio",
 			"Fraction of the TTL remaining at renewal. Near 0, the lease had almost expired."+helpSuffixSum,
 			renewalMarginBuckets)),
 		expiryDelaySeconds: factory.NewHistogram(histogramOpts("expiry_delay_seconds",
 			"Seconds between a lease's deadline and its actual expiry."+helpSuffixSum, expiryDelayBuckets)),
-		holdsInJeopardy: factory.NewCounter(counterOpts("jeopardy_total",
-			"Number of times that a hold went unrenewed for half of its TTL.")),
+		holdsInJeopardy: factory.NewCounterVec(counterOpts("jeopardy_total",
+			"Number of times that a hold went unrenewed for half of its TTL."), []string{"kind"}),
 		pipelineRequests: factory.NewCounter(counterOpts("pipeline_requests_total",
 			"Requests that clients sent through pipelines.")),
 		pipelineRejections: factory.NewCounter(counterOpts("pipeline_requests_rejected_total",
@@ -165,11 +144,6 @@ func newEventMetrics(reg *prometheus.Registry) *Metrics {
 				"budget. The key is empty for callers without one."), []string{"budget", "key"}),
 		relayedRequests: factory.NewCounter(counterOpts("relayed_requests_total",
 			"Requests relayed through another member because the Raft leader was unreachable from this node.")),
-		resourceGrants: factory.NewCounterVec(counterOpts("resource_grants_total",
-			"Grants of each lock or election listed in --metrics-names."+helpSuffixSum), []string{"kind", "name"}),
-		resourceGrantsEnded: factory.NewCounterVec(counterOpts("resource_grants_ended_total",
-			"Terminated grants of each lock or election listed in --metrics-names, by reason."+helpSuffixSum),
-			[]string{"kind", "name", "reason"}),
 	}
 }
 

@@ -22,10 +22,11 @@ var sampleGauges = Gauges{
 	Term: 7, LastIndex: 120, CommitIndex: 119, AppliedIndex: 118, ReplicaStaleness: 0.25,
 	Ready: true, MembershipRole: "voter", NodesByRole: map[string]int{"voter": 3, "non-voter": 2, "proxy": 7},
 	Certificates: map[string]Certificate{"peer": {ExpiresAt: 1.8e9, RenewAt: 1.7e9}},
-	Holds:        HoldCounts{Waiting: 1, Holding: 5, InJeopardy: 2}, OpenStreams: 11, MaxStreams: 1000,
+	Holds:        map[string]HoldCounts{"lock": {Waiting: 1, Holding: 5, InJeopardy: 2}}, OpenStreams: 11, MaxStreams: 1000,
 	PipelineRequestsInFlight: 3, MaxPipelineRequestsInFlight: 1024, PipelineRequestsWaiting: 2, MaxPipelineRequestsWaiting: 2048, PipelineLocksHeld: 7, MaxPipelineLocksHeld: 16384,
 	Connections: 300, MaxConnections: 2048,
-	Leases: 12, LocksHeld: 9, ElectionsWithLeader: 2, Waiters: 4, StateBytes: 2048, MaxLeases: 1_000_000, MaxStateBytes: 1 << 30,
+	Leases: 12, LocksHeld: 9, ElectionsWithLeader: 2, StateBytes: 2048, MaxLeases: 1_000_000, MaxStateBytes: 1 << 30,
+	HasState: true, Waiters: map[string]int{"lock": 4}, Leaderships: map[string]bool{"mail": true},
 	LockValues: 5, LockValueBytes: 512, MaxTotalLockValueBytes: 1 << 28,
 	RoundHistories: 6, MaxRoundHistories: 341, Alarms: map[string]bool{"rounds_full": false, "disk_stalled": true},
 	DataDirBytes: 4096, FilesystemFreeBytes: 8192, FilesystemSizeBytes: 16384,
@@ -41,7 +42,7 @@ func newMetrics(t *testing.T) (*Metrics, *prometheus.Registry) {
 	t.Helper()
 	reg := prometheus.NewPedanticRegistry()
 	m := New(reg, map[string]string{"version": "v1.2.3", "commit": "abc", "goversion": "go1.26.8", "raft": "v1.7.3"},
-		[]string{"nightly"})
+		[]string{"nightly", "order-*", "order-eu-*", "order-eu-1"})
 	return m, reg
 }
 
@@ -94,9 +95,12 @@ func recordAllEvents(m *Metrics) {
 	m.RecordBatchSize(3)
 	m.RecordFsyncDuration(0.0003)
 	m.RecordLeaderChange()
-	m.RecordGrant("lock", "nightly", 2)
-	m.RecordGrantEnd("lock", "nightly", "expired")
-	m.RecordJeopardy()
+	m.RecordGrant("lock", "nightly")
+	m.RecordAcquireDuration("lock", "order-1", 0.003)
+	m.RecordAcquireRejection("lock", "other", "lock_held")
+	m.RecordLockWait("nightly", 2)
+	m.RecordGrantEnd("lock", "nightly", "expired", 7)
+	m.RecordJeopardy("lock")
 	m.RecordPipelineRequest()
 	m.RecordPipelineRejection()
 	m.RecordBudgetRejection("reads", "web")
@@ -112,12 +116,13 @@ func TestGauges_ReflectSourceAtScrapeTime(t *testing.T) {
 		`sidelock_raft_has_leader 1`, `sidelock_raft_is_leader 1`, `sidelock_raft_healthy_voters 3`,
 		`sidelock_raft_failure_tolerance 1`, `sidelock_raft_term 7`, `sidelock_raft_last_index 120`,
 		`sidelock_raft_commit_index 119`, `sidelock_raft_applied_index 118`, `sidelock_data_dir_size_bytes 4096`,
-		`sidelock_leases 12`, `sidelock_locks_held 9`, `sidelock_elections_with_leader 2`, `sidelock_waiters 4`,
+		`sidelock_leases 12`, `sidelock_locks_held 9`, `sidelock_elections_with_leader 2`, `sidelock_waiters{kind="lock"} 4`,
+		`sidelock_election_is_leader{name="mail"} 1`,
 		`sidelock_cluster_info{cluster_id="5f0c"} 1`,
 		`sidelock_alarm{type="disk_stalled"} 1`, `sidelock_alarm{type="rounds_full"} 0`, `sidelock_round_histories_limit 341`,
 		`sidelock_ready 1`, `sidelock_role{role="voter"} 1`, `sidelock_role{role="non-voter"} 0`, `sidelock_role{role="proxy"} 0`,
 		`sidelock_replica_staleness_seconds 0.25`, `sidelock_nodes{role="proxy"} 7`, `sidelock_certificate_expiry_timestamp_seconds{use="peer"} 1.8e+09`, `sidelock_certificate_renewal_timestamp_seconds{use="peer"} 1.7e+09`,
-		`sidelock_holds{state="waiting"} 1`, `sidelock_holds{state="holding"} 5`, `sidelock_holds{state="jeopardy"} 2`,
+		`sidelock_holds{kind="lock",state="waiting"} 1`, `sidelock_holds{kind="lock",state="holding"} 5`, `sidelock_holds{kind="lock",state="jeopardy"} 2`,
 		`sidelock_streams 11`, `sidelock_streams_limit 1000`, `sidelock_connections 300`, `sidelock_connections_limit 2048`, `sidelock_leases_limit 1e+06`,
 		`sidelock_values 5`, `sidelock_value_bytes 512`, `sidelock_value_limit_bytes 2.68435456e+08`, `sidelock_state_bytes 2048`, `sidelock_state_limit_bytes 1.073741824e+09`, `sidelock_filesystem_free_bytes 8192`, `sidelock_filesystem_size_bytes 16384`,
 		`sidelock_resource_holders{kind="lock",name="nightly"} 1`, `sidelock_resource_waiters{kind="lock",name="nightly"} 3`,
@@ -137,7 +142,7 @@ func TestGauges_UnknownValue_IsOmitted(t *testing.T) {
 		FilesystemSizeBytes: UnknownValue})
 	text := scrapeText(t, m, "")
 	for _, name := range []string{"raft_healthy_voters", "raft_failure_tolerance", "cluster_info", "role",
-		"replica_staleness_seconds",
+		"replica_staleness_seconds", "leases", "locks_held", "waiters", "state_bytes",
 		"leases_limit", "state_limit_bytes", "streams_limit", "connections_limit", "filesystem_free_bytes", "filesystem_size_bytes", "resource_holders"} {
 		if strings.Contains(text, "sidelock_"+name+" ") || strings.Contains(text, "sidelock_"+name+"{") {
 			t.Errorf("%s is exposed although its value is unknown", name)
@@ -148,37 +153,47 @@ func TestGauges_UnknownValue_IsOmitted(t *testing.T) {
 
 func TestEvents_UpdateTheirSeries(t *testing.T) {
 	m, _ := newMetrics(t)
+	setGauges(m, sampleGauges)
 	recordAllEvents(m)
 	wantLines(t, scrapeText(t, m, ""),
 		`sidelock_requests_total{code="ok",op="lock_acquire"} 1`,
 		`sidelock_request_duration_seconds_sum{op="lock_acquire"} 0.004`,
 		`sidelock_commit_duration_seconds_sum 0.001`, `sidelock_batch_commands_sum 3`, `sidelock_batch_commands_bucket{le="2"} 0`,
 		`sidelock_batch_commands_bucket{le="4"} 1`, `sidelock_fsync_duration_seconds_sum 0.0003`,
-		`sidelock_raft_leader_changes_total 1`, `sidelock_grant_wait_seconds_sum 2`,
-		`sidelock_grants_ended_total{reason="expired"} 1`, `sidelock_grants_total{kind="lock"} 1`, `sidelock_jeopardy_total 1`, `sidelock_relayed_requests_total 1`,
-		`sidelock_resource_grants_total{kind="lock",name="nightly"} 1`, `sidelock_resource_grants_ended_total{kind="lock",name="nightly",reason="expired"} 1`,
+		`sidelock_raft_leader_changes_total 1`, `sidelock_lock_wait_seconds_sum{name="nightly"} 2`,
+		`sidelock_acquire_duration_seconds_sum{kind="lock",name="order-*"} 0.003`,
+		`sidelock_acquire_rejections_total{kind="lock",name="",reason="lock_held"} 1`,
+		`sidelock_grant_duration_seconds_sum{kind="lock",name="nightly"} 7`, `sidelock_jeopardy_total{kind="lock"} 1`, `sidelock_relayed_requests_total 1`,
+		`sidelock_grants_total{kind="lock",name="nightly"} 1`, `sidelock_grants_ended_total{kind="lock",name="nightly",reason="expired"} 1`,
 		`sidelock_renewal_margin_ratio_sum 0.66`,
 		`sidelock_expiry_delay_seconds_sum 0.2`)
 }
 
 func TestNew_KnownLabels_StartAtZero(t *testing.T) {
 	m, _ := newMetrics(t)
+	setGauges(m, sampleGauges)
 	text := scrapeText(t, m, "")
 	for _, reason := range []string{"expired", "released", "disconnected", "client_silent", "force_released", "transferred"} {
-		wantLines(t, text, fmt.Sprintf(`sidelock_grants_ended_total{reason=%q} 0`, reason),
-			fmt.Sprintf(`sidelock_resource_grants_ended_total{kind="lock",name="nightly",reason=%q} 0`, reason))
+		wantLines(t, text, fmt.Sprintf(`sidelock_grants_ended_total{kind="election",name="",reason=%q} 0`, reason),
+			fmt.Sprintf(`sidelock_grants_ended_total{kind="lock",name="nightly",reason=%q} 0`, reason))
 	}
 	wantLines(t, text, `sidelock_raft_leader_changes_total 0`, `sidelock_fsync_duration_seconds_count 0`)
 }
 
-func TestGranted_UnselectedName_IsNotALabel(t *testing.T) {
+func TestEvents_OverlappingNames_CountUnderMostSpecific(t *testing.T) {
 	m, _ := newMetrics(t)
-	m.RecordGrant("lock", "nightly-2", 0)
-	m.RecordGrantEnd("lock", "nightly-2", "released")
+	setGauges(m, sampleGauges)
+	labels := map[string]string{"nightly-2": "", "order-7": "order-*", "order-eu-12": "order-eu-*", "order-eu-1": "order-eu-1"}
+	for name := range labels {
+		m.RecordGrant("lock", name)
+	}
 	text := scrapeText(t, m, "")
-	wantLines(t, text, `sidelock_grants_total{kind="lock"} 1`, `sidelock_resource_grants_total{kind="lock",name="nightly"} 0`)
-	if strings.Contains(text, "nightly-2") {
-		t.Error("a name that no operator has selected is a label")
+	for name, label := range labels {
+		wantLines(t, text, fmt.Sprintf(`sidelock_grants_total{kind="lock",name=%q} 1`, label),
+			fmt.Sprintf(`sidelock_grants_total{kind="election",name=%q} 0`, label))
+		if name != label && strings.Contains(text, name) {
+			t.Errorf("%s is a label, although it is not listed", name)
+		}
 	}
 }
 
@@ -196,7 +211,7 @@ func TestHelp_DescribesAggregation(t *testing.T) {
 		"resource_holders", "resource_waiters"} {
 		want[name] = helpSuffixMax
 	}
-	for _, name := range []string{"grants_ended_total", "grants_total", "resource_grants_total", "grant_wait_seconds",
+	for _, name := range []string{"grants_ended_total", "grants_total", "grant_duration_seconds",
 		"renewal_margin_ratio", "expiry_delay_seconds"} {
 		want[name] = helpSuffixSum
 	}
@@ -288,5 +303,5 @@ func TestEvents_ConcurrentWithScrapes_AreCounted(t *testing.T) {
 		scrapeText(t, m, "")
 	}
 	wg.Wait()
-	wantLines(t, scrapeText(t, m, ""), fmt.Sprintf(`sidelock_grants_ended_total{reason="expired"} %d`, goroutines*rounds))
+	wantLines(t, scrapeText(t, m, ""), fmt.Sprintf(`sidelock_grants_ended_total{kind="lock",name="nightly",reason="expired"} %d`, goroutines*rounds))
 }

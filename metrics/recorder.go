@@ -25,30 +25,39 @@ func (m *Metrics) RecordMembershipChange(change string) {
 	m.membershipChanges.WithLabelValues(change).Inc()
 }
 
-// RecordGrant counts a grant of a lock or an election. The waited argument is how long the client was queued, in
-// seconds of cluster time, or 0 if the resource was free. To count each grant once per cluster, only the Raft leader
-// may call it, and only for entries of its own term.
-func (m *Metrics) RecordGrant(kind, name string, waited float64) {
-	m.grants.WithLabelValues(kind).Inc()
-	if waited > 0 {
-		m.grantWaitSeconds.Observe(waited)
-	}
-	if m.labeledResources[name] {
-		m.resourceGrants.WithLabelValues(kind, name).Inc()
-	}
+// RecordAcquireDuration records how many seconds an acquire or a campaign through this node took, without its time in
+// the queue. Here and below, kind is "lock" or "election".
+func (m *Metrics) RecordAcquireDuration(kind, name string, seconds float64) {
+	m.resources.match(name).ofKind(kind).acquireSeconds.Observe(seconds)
 }
 
-// RecordGrantEnd counts a grant that expired or was released. As with RecordGrant, only the Raft leader may call it.
-func (m *Metrics) RecordGrantEnd(kind, name, reason string) {
-	m.grantsEnded.WithLabelValues(reason).Inc()
-	if m.labeledResources[name] {
-		m.resourceGrantsEnded.WithLabelValues(kind, name, reason).Inc()
-	}
+// RecordAcquireRejection counts a request through this node that failed because of contention. The reason is
+// "lock_held", "wait_timeout" or "too_many_waiters".
+func (m *Metrics) RecordAcquireRejection(kind, name, reason string) {
+	m.resources.match(name).ofKind(kind).rejections.inc(reason)
+}
+
+// RecordLockWait records how many seconds a request through this node was queued before it got a lock, or 0 if the lock
+// was free.
+func (m *Metrics) RecordLockWait(name string, seconds float64) {
+	m.resources.match(name).waitSeconds.Observe(seconds)
+}
+
+// RecordGrant counts a grant of a lock or an election. To count each grant once per cluster, only the Raft leader may
+// call it, and only for entries of its own term.
+func (m *Metrics) RecordGrant(kind, name string) { m.resources.match(name).ofKind(kind).grants.Inc() }
+
+// RecordGrantEnd records why a grant ended, and how long it was held in seconds of cluster time. As with RecordGrant,
+// only the Raft leader may call it.
+func (m *Metrics) RecordGrantEnd(kind, name, reason string, heldSeconds float64) {
+	series := m.resources.match(name).ofKind(kind)
+	series.grantsEnded.inc(reason)
+	series.grantSeconds.Observe(heldSeconds)
 }
 
 // RecordJeopardy counts a hold on this node that is at risk of expiring, because half of its TTL has passed without a
 // successful renewal.
-func (m *Metrics) RecordJeopardy() { m.holdsInJeopardy.Inc() }
+func (m *Metrics) RecordJeopardy(kind string) { m.holdsInJeopardy.WithLabelValues(kind).Inc() }
 
 // RecordPipelineRequest counts a request that a client sent through a pipeline.
 func (m *Metrics) RecordPipelineRequest() { m.pipelineRequests.Inc() }

@@ -125,7 +125,7 @@ func TestHold_Partition_IsLostBeforeNextGrant(t *testing.T) {
 				next := other.acquireAsync(context.Background(), lockCommand("l", "next", time.Minute, 3), time.Hour)
 				successor := tc.mustOpenHold(other, candidateCommand("e", "successor", time.Minute, 4), -1)
 				tc.sleep(7 * time.Second)
-				if c, o := cut.runningNode().HoldCounts(), other.runningNode().HoldCounts(); c != (locks.HoldCounts{Holding: 2}) || o != (locks.HoldCounts{Waiting: 1}) {
+				if c, o := cut.holdCounts(), other.holdCounts(); c != (locks.HoldCounts{Holding: 2}) || o != (locks.HoldCounts{Waiting: 1}) {
 					t.Errorf("%+v at one sidecar, %+v at the other", c, o)
 				}
 				tc.isolate(cut)
@@ -142,7 +142,7 @@ func TestHold_Partition_IsLostBeforeNextGrant(t *testing.T) {
 						}
 					}
 					jeopardy = jeopardy || now.ClaimState == lease.ClaimHolding && now.ValidFor < 5*time.Second && now.LastRenewalCode != lease.OK
-					inJeopardy = max(inJeopardy, cut.runningNode().HoldCounts().InJeopardy)
+					inJeopardy = max(inJeopardy, cut.holdCounts().InJeopardy)
 					if _, _, leads := cut.runningNode().IsLeader("e"); !leads && deposed.IsZero() {
 						deposed = time.Now()
 					}
@@ -487,4 +487,10 @@ func TestHold_WaitsThroughTwoSidecars_KeepsOneClaim(t *testing.T) {
 		tc.awaitHoldState(again, lease.ClaimHolding, time.Second, "its turn")
 		again.Close(disconnectWhileHolding)
 	})
+}
+
+// holdCounts counts the holds of both kinds.
+func (h *testHost) holdCounts() locks.HoldCounts {
+	a, b := h.runningNode().HoldCounts()
+	return locks.HoldCounts{Waiting: a.Waiting + b.Waiting, Holding: a.Holding + b.Holding, InJeopardy: a.InJeopardy + b.InJeopardy}
 }

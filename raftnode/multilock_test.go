@@ -30,7 +30,7 @@ func TestMultiLock_Hold_ReleasesAllAtomically(t *testing.T) {
 		if now := hold.State(); now.ClaimState != lease.ClaimHolding || now.Token != first.Token {
 			t.Fatalf("%+v", now)
 		}
-		if keeps := tc.hosts[1].activeClients(); len(keeps) != 3 || keeps[2].Name != "c" || tc.hosts[1].runningNode().HoldCounts().Holding != 1 {
+		if keeps := tc.hosts[1].activeClients(); len(keeps) != 3 || keeps[2].Name != "c" || tc.hosts[1].holdCounts().Holding != 1 {
 			t.Errorf("keeps %+v", keeps)
 		}
 		hold.Close(disconnectWhileHolding)

@@ -147,8 +147,8 @@ func (r triggerRecorder) RecordFsyncDuration(float64) {
 		time.Sleep(2500 * time.Millisecond)
 	}
 }
-func (r triggerRecorder) RecordLeaderChange()                 { r.b.sim.fireTrigger(onLeader, r.b) }
-func (r triggerRecorder) RecordGrant(string, string, float64) { r.b.sim.fireTrigger(onGrant, r.b) }
+func (r triggerRecorder) RecordLeaderChange()        { r.b.sim.fireTrigger(onLeader, r.b) }
+func (r triggerRecorder) RecordGrant(string, string) { r.b.sim.fireTrigger(onGrant, r.b) }
 func (r triggerRecorder) RecordMembershipChange(kind string) {
 	switch kind {
 	case "promoted":

@@ -507,17 +507,20 @@ type nopRecorder struct{}
 
 var _ Recorder = nopRecorder{}
 
-func (nopRecorder) RecordCommitDuration(float64)          {}
-func (nopRecorder) RecordBatchSize(int)                   {}
-func (nopRecorder) RecordFsyncDuration(float64)           {}
-func (nopRecorder) RecordLeaderChange()                   {}
-func (nopRecorder) RecordMembershipChange(string)         {}
-func (nopRecorder) RecordBudgetRejection(_, _ string)     {}
-func (nopRecorder) RecordRelayedRequest()                 {}
-func (nopRecorder) RecordGrant(string, string, float64)   {}
-func (nopRecorder) RecordGrantEnd(string, string, string) {}
-func (nopRecorder) RecordRenewalMargin(float64)           {}
-func (nopRecorder) RecordExpiryDelay(float64)             {}
+func (nopRecorder) RecordCommitDuration(float64)                 {}
+func (nopRecorder) RecordBatchSize(int)                          {}
+func (nopRecorder) RecordFsyncDuration(float64)                  {}
+func (nopRecorder) RecordLeaderChange()                          {}
+func (nopRecorder) RecordMembershipChange(string)                {}
+func (nopRecorder) RecordBudgetRejection(_, _ string)            {}
+func (nopRecorder) RecordRelayedRequest()                        {}
+func (nopRecorder) RecordGrant(string, string)                   {}
+func (nopRecorder) RecordGrantEnd(_, _, _ string, _ float64)     {}
+func (nopRecorder) RecordAcquireDuration(_, _ string, _ float64) {}
+func (nopRecorder) RecordAcquireRejection(_, _, _ string)        {}
+func (nopRecorder) RecordLockWait(string, float64)               {}
+func (nopRecorder) RecordRenewalMargin(float64)                  {}
+func (nopRecorder) RecordExpiryDelay(float64)                    {}
 
 // Acquire calls AcquireUntil with no additional condition that stops the wait.
 func (n *Node) Acquire(ctx context.Context, c lease.Command, wait time.Duration) (locks.TimedResult, error) {

@@ -9,6 +9,7 @@ import (
 	"github.com/sidelock/sidelock/raftnode/internal/membership"
 	"github.com/sidelock/sidelock/raftnode/internal/recovery"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
+	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
 // These aliases expose the types of internal packages that appear in a node's configuration and status.
@@ -76,6 +77,7 @@ func Recover(dir, release string, confirm func(RecoverySourceDir) error) (Recove
 // Recorder records metrics. Its methods are safe for concurrent use and do not block.
 type Recorder interface {
 	replica.Recorder
+	locks.Recorder
 	RecordBudgetRejection(budget, key string)
 	RecordFsyncDuration(seconds float64)
 	RecordMembershipChange(kind string) // this node, as Raft leader, added, promoted, demoted or removed a member

@@ -33,6 +33,7 @@ type gaugeSource struct {
 
 func (g gaugeSource) read() metrics.Gauges {
 	st := g.node.BriefStatus()
+	staleness := g.node.ReplicaStaleness() // read first, in case the replica catches up during the scrape
 	counts := g.node.StateCounts()
 	settings := g.node.ReplicaClusterSettings()
 	running, waiting, held := g.api.PipelineStats()
@@ -46,7 +47,7 @@ func (g gaugeSource) read() metrics.Gauges {
 		HealthyVoters:               st.HealthyVoters,
 		FailureTolerance:            max(metrics.UnknownValue, st.FailureTolerance),
 		Term:                        st.Term,
-		FeatureLevel:                uint32(st.FeatureLevel),
+		FeatureLevel:                cmp.Or(int(st.FeatureLevel), metrics.UnknownValue),
 		LastIndex:                   st.LastIndex,
 		CommitIndex:                 st.CommitIndex,
 		AppliedIndex:                st.AppliedIndex,
@@ -54,7 +55,6 @@ func (g gaugeSource) read() metrics.Gauges {
 		OldestUncommittedSeconds:    g.node.OldestUncommittedAge().Seconds(),
 		NodesByRole:                 countNodesByRole(st),
 		Certificates:                g.certificateGauges(),
-		Holds:                       metrics.HoldCounts(g.node.HoldCounts()),
 		BudgetUsage:                 g.api.BudgetUsage(),
 		OpenStreams:                 g.api.OpenStreams(),
 		MaxStreams:                  admission.MaxStreams,
@@ -70,9 +70,7 @@ func (g gaugeSource) read() metrics.Gauges {
 		LocksHeld:                   counts.LocksHeld,
 		OldestLockAgeSeconds:        metrics.UnknownValue,
 		ElectionsWithLeader:         counts.ElectionsWithLeader,
-		Waiters:                     counts.Waiters,
 		StateBytes:                  counts.StateBytes,
-		Resources:                   g.resourceGauges(),
 		MaxLeases:                   settings.MaxLeases,
 		MaxStateBytes:               settings.MaxStateBytes,
 		LockValues:                  counts.LockValues,
@@ -86,9 +84,10 @@ func (g gaugeSource) read() metrics.Gauges {
 		AuditRecordsDropped:         metrics.UnknownValue,
 	}
 	out.Rounds, out.OmittedOverdueJobs = selectRoundGauges(g.lockRoundGauges(time.Now()), g.keyring.Prefixes())
-	if age := g.node.ReplicaStaleness(); age >= 0 {
-		out.ReplicaStaleness = age.Seconds()
+	if staleness >= 0 {
+		out.HasState, out.ReplicaStaleness = true, staleness.Seconds()
 	}
+	g.addHoldersAndWaiters(&out)
 	if age, known := g.node.OldestLockAge(); known {
 		out.OldestLockAgeSeconds = age.Seconds()
 	}
@@ -110,25 +109,38 @@ func alarmGauges(active []alarm.Alarm) map[string]bool {
 	return gauges
 }
 
-// resourceGauges returns the locks and elections selected by --metrics-names, read from the local replica. It returns nil
-// on a proxy.
-func (g gaugeSource) resourceGauges() (resources []metrics.Resource) {
-	for _, name := range slices.Compact(slices.Sorted(slices.Values(g.cfg.MetricsNames))) {
-		for kind, space := range map[string]lease.ResourceKind{"lock": lease.KindLock, "election": lease.KindElection} {
-			q := lease.Query{Type: lease.QueryResource, Kind: space, Name: name}
-			result, _, err := g.node.Query(context.Background(), q, locks.Local)
-			if err != nil {
-				return nil
-			}
-			resources = append(resources, metrics.Resource{
-				Kind:    kind,
-				Name:    name,
-				Holders: result.Resource.HolderCount,
-				Waiters: result.Resource.QueueLength,
-			})
+// maxResourceStaleness is how stale a replica may be to report the holders of a listed name. A node that is cut off
+// from the Raft leader would otherwise keep reporting a leader that has long stopped, and suppress the alert for it.
+const maxResourceStaleness = 10 * time.Second
+
+// addHoldersAndWaiters adds the gauges that are labeled with a kind or a listed name. Prefixes have no gauges, because
+// those would need a scan.
+func (g gaugeSource) addHoldersAndWaiters(out *metrics.Gauges) {
+	lock, election := lease.KindLock.Singular(), lease.KindElection.Singular()
+	lockHolds, campaigns := g.node.HoldCounts()
+	out.Holds = map[string]metrics.HoldCounts{lock: metrics.HoldCounts(lockHolds), election: metrics.HoldCounts(campaigns)}
+	if out.HasState {
+		waiters, standbys := g.node.WaiterCounts()
+		out.Waiters = map[string]int{lock: waiters, election: standbys}
+	}
+	out.Leaderships = map[string]bool{}
+	for _, name := range g.cfg.MetricsNames {
+		if _, isPrefix := metrics.ParsePrefix(name); !isPrefix {
+			_, _, out.Leaderships[name] = g.node.IsLeader(name)
 		}
 	}
-	return resources
+	if !out.HasState || out.ReplicaStaleness > maxResourceStaleness.Seconds() {
+		return
+	}
+	for name := range out.Leaderships {
+		for _, kind := range []lease.ResourceKind{lease.KindLock, lease.KindElection} {
+			// The list does not say which names are elections, and a lock must not look like an election without a leader.
+			if holders, waiters, found := g.node.ResourceCounts(kind, name); found || kind == lease.KindLock {
+				out.Resources = append(out.Resources,
+					metrics.Resource{Kind: kind.Singular(), Name: name, Holders: holders, Waiters: waiters})
+			}
+		}
+	}
 }
 
 // certificateGauges groups the node's certificates by purpose, and returns the one in each group that expires first.

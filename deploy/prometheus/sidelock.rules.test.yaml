@@ -434,12 +434,47 @@ tests:
               description: "At the limit, new scheduled jobs are rejected. Existing jobs still run. Forget the rounds of retired jobs, or raise the limit."
               runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelocknearlimit
 
+  - name: an election has no leader
+    interval: 1m
+    input_series:
+      # The last candidate stops, and a Raft outage follows.
+      - {series: 'sidelock_resource_holders{job="sidelock", instance="a", kind="election", name="mail"}', values: '1x4 0x10 stale'}
+      - {series: 'sidelock_election_is_leader{job="sidelock", instance="a", name="mail"}', values: '0x90'}
+      # The leader's lease runs out during a Raft outage.
+      - {series: 'sidelock_resource_holders{job="sidelock", instance="a", kind="election", name="outage"}', values: '1x4 stale'}
+      - {series: 'sidelock_election_is_leader{job="sidelock", instance="a", name="outage"}', values: '1x4 0x85'}
+      # The leader's lease outlasts the outage.
+      - {series: 'sidelock_resource_holders{job="sidelock", instance="a", kind="election", name="long-ttl"}', values: '1x4 stale'}
+      - {series: 'sidelock_election_is_leader{job="sidelock", instance="a", name="long-ttl"}', values: '1x90'}
+      # The new leader's sidecar is not scraped.
+      - {series: 'sidelock_resource_holders{job="sidelock", instance="a", kind="election", name="elsewhere"}', values: '1x90'}
+      - {series: 'sidelock_election_is_leader{job="sidelock", instance="a", name="elsewhere"}', values: '1x4 0x85'}
+      # This name is a lock.
+      - {series: 'sidelock_resource_holders{job="sidelock", instance="a", kind="lock", name="nightly"}', values: '0x90'}
+      - {series: 'sidelock_election_is_leader{job="sidelock", instance="a", name="nightly"}', values: '0x90'}
+    alert_rule_test:
+      - {alertname: SidelockElectionWithoutLeader, eval_time: 5m30s, exp_alerts: []} # a failover
+      - alertname: SidelockElectionWithoutLeader
+        eval_time: 7m
+        exp_alerts: &leaderless
+          - exp_labels: {severity: critical, job: sidelock, name: mail}
+            exp_annotations:
+              summary: "sidelock: the election mail has no leader"
+              description: "No replica is doing the work of this election. Check that its candidates are running, and run `sidelock status` on their sidecars."
+              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockelectionwithoutleader
+          - exp_labels: {severity: critical, job: sidelock, name: outage}
+            exp_annotations:
+              summary: "sidelock: the election outage has no leader"
+              description: "No replica is doing the work of this election. Check that its candidates are running, and run `sidelock status` on their sidecars."
+              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockelectionwithoutleader
+      - {alertname: SidelockElectionWithoutLeader, eval_time: 85m, exp_alerts: *leaderless}
+
   - name: a queue keeps growing
     interval: 1m
     input_series:
-      - {series: 'sidelock_waiters{job="sidelock", instance="a"}', values: '5x20 5+12x80'}
-      - {series: 'sidelock_waiters{job="sidelock", instance="proxy"}', values: '0x100'}
-      - {series: 'sidelock_waiters{job="sidelock-healthy", instance="a"}', values: '5x20 5+40x20 800x60'} # 800 replicas start as standbys
+      - {series: 'sidelock_waiters{kind="lock", job="sidelock", instance="a"}', values: '5x20 5+12x80'}
+      - {series: 'sidelock_waiters{kind="election", job="sidelock-healthy", instance="a"}', values: '0+50x100'}
+      - {series: 'sidelock_waiters{kind="lock", job="sidelock-healthy", instance="a"}', values: '5x20 5+40x20 800x60'} # 800 replicas start and queue for a lock
     alert_rule_test:
       - {alertname: SidelockQueueGrowing, eval_time: 45m, exp_alerts: []}
       - alertname: SidelockQueueGrowing

@@ -96,6 +96,7 @@ type request struct {
 type operation struct {
 	concurrencyClass concurrencyClass
 	operationID      string                                    // of the equivalent endpoint, for metrics
+	electionID       string                                    // replaces operationID for an election, if set
 	params           bind.Set                                  // the accepted parameters
 	start            func(*pipeline, *request) *apierr.Problem // nil if the operation only needs a response
 	respond          func(*pipeline, *request)                 // writes the success response; nil for holds
@@ -112,18 +113,21 @@ var operations = map[string]*operation{
 	"hold": {
 		concurrencyClass: classAcquire,
 		operationID:      "lock_hold",
+		electionID:       "election_hold",
 		params:           accepts[service.ClaimRequest]("name", "max_silence", "max_hold"),
 		start:            (*pipeline).startHold,
 	},
 	"resume": {
 		concurrencyClass: classResume,
 		operationID:      "lock_hold",
+		electionID:       "election_hold",
 		params:           accepts[struct{}]("kind", "name", "names", "lease", "owner", "max_silence", "max_hold"),
 		start:            (*pipeline).addToResumeBatch,
 	},
 	"renew": {
 		concurrencyClass: classRenewOrRelease,
 		operationID:      "lock_renew",
+		electionID:       "election_renew",
 		params:           accepts[service.RenewRequest]("kind", "name"),
 		start:            (*pipeline).startRenew,
 		respond:          (*pipeline).respondWithGrant,
@@ -131,6 +135,7 @@ var operations = map[string]*operation{
 	"release": {
 		concurrencyClass: classRenewOrRelease,
 		operationID:      "lock_release",
+		electionID:       "election_release",
 		params:           accepts[service.ReleaseRequest]("kind", "name"),
 		start:            (*pipeline).startRelease,
 		respond:          (*pipeline).respondToRelease,
@@ -153,6 +158,14 @@ var operations = map[string]*operation{
 		params:           accepts[struct{}]("request_id"),
 		respond:          (*pipeline).respondToCancel,
 	},
+}
+
+// operationID returns the name of the request's operation in metrics and logs.
+func (pr *request) operationID() string {
+	if pr.line.Kind == lease.KindElection && pr.operation.electionID != "" {
+		return pr.operation.electionID
+	}
+	return pr.operation.operationID
 }
 
 // OperationID names a pipeline in metrics and logs, as well as those of its requests that have no equivalent endpoint.

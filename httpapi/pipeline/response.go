@@ -77,7 +77,7 @@ func (p *pipeline) respondToRelease(pr *request) {
 // writeResponse writes the success response to a request and records its metrics.
 func (p *pipeline) writeResponse(pr *request, resp any) {
 	p.responseBuf.Encode(resp)
-	p.Recorder.RecordRequest(pr.operation.operationID, apierr.MetricLabel(lease.OK), time.Since(pr.startTime).Seconds())
+	p.Recorder.RecordRequest(pr.operationID(), apierr.MetricLabel(lease.OK), time.Since(pr.startTime).Seconds())
 }
 
 // writeGrant writes the response to a request that was granted its lock. If the lease may already have expired, it
@@ -111,14 +111,14 @@ func (p *pipeline) writeProblem(pr *request, prob *apierr.Problem) {
 	if prob.Code == apierr.CodeClientGone {
 		return
 	}
-	p.caller.AuditDenial(pr.operation.operationID, pr.line.Name, prob)
+	p.caller.AuditDenial(pr.operationID(), pr.line.Name, prob)
 	p.responseBuf.Encode(&api.PipelineProblem{
 		ID:         pr.line.ID,
 		Status:     apierr.Status(prob.Code),
 		RetryAfter: prob.RetryAfterSeconds(),
 		Problem:    *prob.Body(),
 	})
-	p.Recorder.RecordRequest(pr.operation.operationID, string(prob.Code), time.Since(pr.startTime).Seconds())
+	p.Recorder.RecordRequest(pr.operationID(), string(prob.Code), time.Since(pr.startTime).Seconds())
 }
 
 // writeEvent writes an event about a request that is waiting for or holding its lock.

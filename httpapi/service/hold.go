@@ -174,7 +174,7 @@ func (h *Hold) TakeNextTransition(state *locks.HoldState) HoldTransition {
 	if h.jeopardyReported = !h.jeopardyReported; !h.jeopardyReported {
 		return HoldJeopardyCleared
 	}
-	h.service.RecordJeopardy()
+	h.service.RecordJeopardy(h.call.proposedKind.Singular())
 	return HoldInJeopardy
 }
 

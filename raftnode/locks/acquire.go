@@ -33,6 +33,7 @@ func (s *Service) AcquireUntil(ctx context.Context, c lease.Command, wait time.D
 // from that result.
 func (s *Service) acquire(ctx context.Context, c lease.Command, wait time.Duration, abortWait <-chan struct{},
 	first *firstAttempt) (TimedResult, error) {
+	metrics := s.startAcquireMetrics(first)
 	if err := s.admitCommand(ctx, &c, first); err != nil {
 		return TimedResult{}, err
 	}
@@ -40,11 +41,15 @@ func (s *Service) acquire(ctx context.Context, c lease.Command, wait time.Durati
 	a := s.newAcquisition(ctx, &c, wait)
 	a.waitAborted = abortWait
 	a.firstAttempt = first
+	a.metrics = metrics
 	out, err := a.acquireOrWait(ctx)
 	if callerDisconnected(ctx) && a.abandon(withdrawalOp(ctx)) {
 		return TimedResult{}, errDisconnected(ctx)
 	}
 	a.detachIfFailed(err)
+	if err == nil {
+		a.recordWaitEnd(out.Code, out.UnavailableNameIndex)
+	}
 	if err == nil && out.Code == lease.OK && a.wasQueued {
 		out.Created = true // this request caused the grant, though its last command only observed it
 	}
@@ -125,6 +130,7 @@ type acquisition struct {
 	zeroWait      bool            // the caller did not ask to wait; see switchToZeroWait
 	firstAttempt  *firstAttempt   // set if Start has already sent the command
 	lastWaitingAt atomic.Int64    // see recordIfWaiting
+	metrics       acquireMetrics
 }
 
 // newAcquisition returns an acquisition for c that waits for at most wait, or indefinitely if wait is not positive.
@@ -158,6 +164,7 @@ func (a *acquisition) acquireOrWait(ctx context.Context) (TimedResult, error) {
 			firstAttempt:        a.firstAttempt,
 		})
 		a.firstAttempt = nil
+		a.metrics.recordResponse(s, &a.command, &out, err)
 		if id != (commandID{}) {
 			a.lastCommandID = id
 		}

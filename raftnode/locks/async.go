@@ -21,7 +21,14 @@ const asyncSubmitTimeout = 5 * time.Second
 // block. Canceling ctx signals that the caller has disconnected.
 func (s *Service) Start(ctx context.Context, c lease.Command, done func(TimedResult, error)) {
 	s.addNodeIDToAttempt(&c)
-	s.submitAsync(ctx, commandSubmission{command: c}, asyncSubmitTimeout, func(out TimedResult, _ commandID) { done(out, nil) },
+	s.submitAsync(ctx, commandSubmission{command: c}, asyncSubmitTimeout,
+		func(out TimedResult, _ commandID) {
+			if c.Op == lease.OpAcquire {
+				metrics := acquireMetrics{startedAt: out.sentAt}
+				metrics.recordResponse(s, &c, &out, nil)
+			}
+			done(out, nil)
+		},
 		func(ctx context.Context, first *firstAttempt) {
 			if c.Op == lease.OpAcquire {
 				done(s.acquire(ctx, c, 0, nil, first))
@@ -43,12 +50,15 @@ func (s *Service) StartHold(ctx context.Context, c lease.Command, wait time.Dura
 	c.IsHold = true
 	c.Wait = wait != 0
 	s.submitAsync(ctx, commandSubmission{command: c}, asyncSubmitTimeout, func(out TimedResult, id commandID) {
+		metrics := acquireMetrics{startedAt: out.sentAt}
+		metrics.recordResponse(s, &c, &out, nil)
 		if out.Code != lease.OK {
 			done(nil, out, nil)
 			return
 		}
 		a := s.newAcquisition(ctx, &c, wait)
 		a.lastCommandID = id
+		a.metrics = metrics
 		done(s.newHold(a, &out, changed), out, nil)
 	}, func(ctx context.Context, first *firstAttempt) {
 		if h, out, err := s.openHold(ctx, c, wait, changed, first); h != nil {

@@ -157,6 +157,7 @@ func startService(ctx context.Context, g ReplicatedState, name string, running *
 	boot := func() time.Duration { return time.Since(began) }
 	return New(ctx, Config{State: g, ElectionCache: NewElectionCache(), NodeID: name, NodeName: name,
 		Log: log, BootTime: boot, PauseDetector: replica.NewPauseDetector(boot, log),
+		Recorder:         &fakeRecorder{},
 		OnBudgetExceeded: func(_, _ string) {},
 		StartGoroutine: func(f func()) bool {
 			if ctx.Err() != nil {

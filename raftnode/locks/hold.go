@@ -114,6 +114,7 @@ func (s *Service) Hold(ctx context.Context, c lease.Command, wait time.Duration)
 // of that attempt.
 func (s *Service) openHold(ctx context.Context, c lease.Command, wait time.Duration, onChange func(),
 	first *firstAttempt) (*hold, TimedResult, error) {
+	metrics := s.startAcquireMetrics(first)
 	if err := s.admitCommand(ctx, &c, first); err != nil {
 		return nil, TimedResult{}, err
 	}
@@ -122,6 +123,8 @@ func (s *Service) openHold(ctx context.Context, c lease.Command, wait time.Durat
 	a := s.newAcquisition(ctx, &c, wait)
 	out, id, err := s.submit(ctx, commandSubmission{command: c, firstAttempt: first})
 	a.lastCommandID = id
+	metrics.recordResponse(s, &c, &out, err)
+	a.metrics = metrics
 	if err == nil && out.Code != lease.OK && out.State == lease.ClaimWaiting {
 		a.switchToZeroWait()
 		out, err = a.acquireOrWait(ctx)
@@ -249,6 +252,7 @@ func (h *hold) applyRenewalResult(k lease.RenewalResult, sent time.Duration) {
 	}
 	if k.State == lease.ClaimHolding && h.state.ClaimState != lease.ClaimHolding {
 		h.service.renewer.scheduleAfterGrant(h.lease, h.state.TTL, sent)
+		h.acquisition.recordWaitEnd(lease.OK, 0)
 	}
 	h.state.ClaimState = k.State
 	h.state.QueuePosition = k.QueuePosition
@@ -337,6 +341,7 @@ func (h *hold) awaitGrant() {
 		out, err := h.acquisition.withdraw(h.ctx, lease.OpEndWait)
 		switch {
 		case err == nil && out.Code == lease.WaitTimeout:
+			h.acquisition.recordWaitEnd(out.Code, out.UnavailableNameIndex)
 			h.mu.Lock()
 			h.markLostLocked(LostWaitTimeout, "")
 			h.mu.Unlock()

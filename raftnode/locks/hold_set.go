@@ -65,10 +65,14 @@ type HoldCounts struct {
 	InJeopardy       int // held, but not renewed for half of the TTL
 }
 
-// HoldCounts returns the number of open holds in each state.
-func (s *Service) HoldCounts() (c HoldCounts) {
+// HoldCounts returns the number of open holds in each state, for locks and for elections.
+func (s *Service) HoldCounts() (locks, elections HoldCounts) {
 	for _, l := range s.renewer.leases() {
-		switch k := l.describeClient(); {
+		k, c := l.describeClient(), &locks
+		if k.ResourceKind == lease.KindElection {
+			c = &elections
+		}
+		switch {
 		case k.IsWaitingRequest || k.ClaimState == lease.ClaimAbsent:
 		case k.ClaimState == lease.ClaimWaiting:
 			c.Waiting++
@@ -78,7 +82,7 @@ func (s *Service) HoldCounts() (c HoldCounts) {
 			c.Holding++
 		}
 	}
-	return c
+	return locks, elections
 }
 
 // ActiveClient describes a connected client that holds or waits for a lock or leadership through this sidecar. It shows

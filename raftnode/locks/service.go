@@ -59,6 +59,7 @@ type Config struct {
 	BootTime      func() time.Duration // monotonic clock that keeps counting while the machine is suspended
 	PauseDetector *replica.PauseDetector
 	Log           *slog.Logger
+	Recorder      Recorder
 	// OnBudgetExceeded is called with the names of a budget and of the API key that has exceeded its share.
 	OnBudgetExceeded func(budget, key string)
 	// StartGoroutine runs a function in a goroutine that the node waits for when it closes. If the node is already

@@ -28,11 +28,13 @@ func (s *Service) Do(ctx context.Context, c lease.Command) (TimedResult, error) 
 // executeCommand implements Do. If first is not nil, the command has already been sent once, and first holds the result
 // of that attempt.
 func (s *Service) executeCommand(ctx context.Context, c lease.Command, first *firstAttempt) (TimedResult, error) {
+	metrics := s.startAcquireMetrics(first)
 	if err := s.admitCommand(ctx, &c, first); err != nil {
 		return TimedResult{}, err
 	}
 	out, id, err := s.submit(ctx, commandSubmission{command: c, firstAttempt: first})
 	if c.Op == lease.OpAcquire {
+		metrics.recordResponse(s, &c, &out, err)
 		a := s.newAcquisition(ctx, &c, 0)
 		a.lastCommandID = id
 		if callerDisconnected(ctx) && a.abandon(lease.OpDisconnect) { // the caller would never learn that it is a candidate
@@ -67,6 +69,7 @@ func (sub *commandSubmission) setCommandID(id commandID) {
 func (s *Service) submit(ctx context.Context, sub commandSubmission) (TimedResult, commandID, error) {
 	c := &sub.command
 	var id commandID
+	created := false
 	sent := s.cfg.BootTime()
 	if sub.firstAttempt != nil {
 		sent = sub.firstAttempt.sentAt
@@ -107,8 +110,10 @@ func (s *Service) submit(ctx context.Context, sub commandSubmission) (TimedResul
 			sent = s.cfg.BootTime()
 			r.maybeApplied = true
 			r.lastErr = errLateResponse
+			created = created || res.Created
 			continue
 		}
+		out.createdBeforeResend = created
 		s.updateElectionCache(ctx, c, &out)
 		return out, id, nil
 	}
@@ -292,6 +297,8 @@ type TimedResult struct {
 	// was applied, minus the time since the command was first sent, minus a safety margin. It is zero if the result
 	// has no live lease.
 	ValidFor time.Duration
+
+	createdBeforeResend bool // Created was set in a response that arrived too late to be used
 
 	// These fields are in boot time.
 	sentAt       time.Duration // when the command was first sent

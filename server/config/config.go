@@ -58,7 +58,7 @@ type Serve struct {
 	MaxLeases   int `flag:"max-leases" placeholder:"N" default:"40000" help:"Maximum number of leases in a new cluster. To change it later: sidelock limits."`
 	MaxStateMiB int `flag:"max-state-mib" placeholder:"N" default:"32" help:"Maximum size of names, owners, metadata and values in a new cluster, in MiB. To change it later: sidelock limits."`
 
-	MetricsNames []string `flag:"metrics-names" names:"" placeholder:"NAME" help:"Lock or election to export per-name metrics for; repeatable. At most 100 names. Put a name that contains a comma in double quotes."`
+	MetricsNames []string `flag:"metrics-names" names:"" placeholder:"NAME" help:"Lock or election to export per-name metrics for, or a prefix such as order-*; repeatable. At most 100. Use the same list on every node. Put a name that contains a comma in double quotes."`
 
 	DrainTimeout time.Duration `flag:"drain-timeout" placeholder:"TIME" default:"25s" help:"How long to wait at shutdown for clients to release their locks. A single-node cluster waits only if this is set."`
 

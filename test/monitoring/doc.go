@@ -2,6 +2,8 @@
 //
 // The alerts, their unit tests and the Prometheus configuration are checked with promtool. In addition, a Prometheus
 // server that scrapes three sidecars under load must return data for every query of the Grafana dashboard and know
-// every series that the alerts use. Both programs are in Debian's prometheus package. The tests are skipped if they
+// every series that the alerts use. The dashboard's first row and the guide's queries must also return the right values.
+//
+// Both programs are in Debian's prometheus package. The tests are skipped if they
 // are not on the PATH.
 package monitoring

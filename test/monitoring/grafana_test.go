@@ -29,7 +29,7 @@ func TestDashboardAndAlerts_UseExistingSeries(t *testing.T) {
 	testenv.Require(t, program)
 	queries := dashboardQueries(t)
 	cluster := testcluster.Start(t, 3, slices.Concat(peerTLSArgs(t), []string{
-		"--ops-addr", "127.0.0.1:0", "--metrics-names", "deploy-waited,deploy-forgotten,deploy-queue,chief"})...)
+		"--ops-addr", "127.0.0.1:0", "--metrics-names", "deploy-waited,deploy-forgotten,deploy-queue,chief,mail"})...)
 	p := startPrometheus(t, cluster, program)
 	testcluster.Eventually(t, testenv.Timeout, "the first scrapes", func() error {
 		return p.checkHasData(`count(sidelock_raft_term) == 3`)
@@ -42,8 +42,8 @@ func TestDashboardAndAlerts_UseExistingSeries(t *testing.T) {
 		`sum(increase(sidelock_grants_ended_total{reason="expired"}[1m])) > 0`,
 		`sum(increase(sidelock_grants_ended_total{reason="released"}[1m])) > 0`,
 		`sum(increase(sidelock_grants_total{kind="election"}[1m])) > 0`,
-		`sum(increase(sidelock_resource_grants_total{name="deploy-waited"}[1m])) > 0`,
-		`sum(increase(sidelock_resource_grants_ended_total{name="deploy-forgotten", reason="expired"}[1m])) > 0`,
+		`sum(increase(sidelock_grants_total{name="deploy-waited"}[1m])) > 0`,
+		`sum(increase(sidelock_grants_ended_total{name="deploy-forgotten", reason="expired"}[1m])) > 0`,
 		`max(sidelock_resource_waiters{name="deploy-queue"}) == 1`, `count(sidelock_resource_holders{kind="election", name="chief"}) == 3`,
 		`sum(sidelock_holds{state="holding"}) == 1`, `sum(sidelock_holds{state="waiting"}) == 1`, `sum(sidelock_streams) == 2`,
 		`max(sidelock_leases) / max(sidelock_leases_limit) > 0`, `max(sidelock_state_bytes) / max(sidelock_state_limit_bytes) > 0`,
@@ -64,20 +64,25 @@ func TestDashboardAndAlerts_UseExistingSeries(t *testing.T) {
 	p.wantAlerts()
 }
 
-// dashboardQueries returns the queries of all panels, with Grafana's variables substituted.
-func dashboardQueries(t *testing.T) (queries []string) {
+type dashboardPanel struct {
+	Type, Title string
+	Targets     []struct{ Expr string }
+}
+
+func dashboardPanels(t *testing.T) []dashboardPanel {
 	t.Helper()
-	var board struct {
-		Panels []struct {
-			Type, Title string
-			Targets     []struct{ Expr string }
-		}
-	}
+	var board struct{ Panels []dashboardPanel }
 	if err := json.Unmarshal([]byte(readFile(t, dashboardFile)), &board); err != nil {
 		t.Fatal(err)
 	}
+	return board.Panels
+}
+
+// dashboardQueries returns the queries of all panels, with Grafana's variables substituted.
+func dashboardQueries(t *testing.T) (queries []string) {
+	t.Helper()
 	variables := strings.NewReplacer("$job", "sidelock", "$instance", ".*", "$__rate_interval", "1m")
-	for _, panel := range board.Panels {
+	for _, panel := range dashboardPanels(t) {
 		if (panel.Type == "row") != (len(panel.Targets) == 0) {
 			t.Errorf("panel %q: a %s with %d queries", panel.Title, panel.Type, len(panel.Targets))
 		}

@@ -16,11 +16,12 @@ type loadGenerator struct {
 	iterations int
 }
 
-// newLoadGenerator sets up a permanent holder, a waiter queued behind it, and a completed nightly job.
+// newLoadGenerator sets up a permanent holder, a waiter queued behind it, a leader, and a completed nightly job.
 func newLoadGenerator(t *testing.T, cluster *testcluster.Cluster) *loadGenerator {
 	t.Helper()
 	cluster.Nodes[0].Hold("/v1/locks/deploy-queue", "ttl", "1h").WantStarted(t).Await(testenv.Timeout, "held")
 	cluster.Nodes[1].Hold("/v1/locks/deploy-queue", "ttl", "1h").WantStarted(t).Await(testenv.Timeout, "queued")
+	cluster.Nodes[0].Post("/v1/elections/mail", "ttl", "1h").Want(t, 201)
 	job := cluster.Nodes[2].Post("/v1/locks/nightly", "round", "tonight", "next_run_in", "24h").Want(t, 201).Body.Lease
 	cluster.Nodes[2].Delete("/v1/locks/nightly", "lease", job, "exit_code", "0").Want(t, 200)
 	return &loadGenerator{t: t, cluster: cluster}

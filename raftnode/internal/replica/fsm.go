@@ -7,7 +7,6 @@ import (
 	"runtime"
 	"runtime/debug"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -176,15 +175,15 @@ func (f *fsm) updateLockFreeFields() {
 func (f *fsm) recordMetrics(events []lease.Event) {
 	for i := range events {
 		e := &events[i]
-		kind := strings.TrimSuffix(e.Kind.String(), "s")
+		kind := e.Kind.Singular()
 		switch {
 		case e.Type == lease.EventGranted:
-			f.recorder.RecordGrant(kind, e.Name, e.WaitedFor.Seconds())
+			f.recorder.RecordGrant(kind, e.Name)
 		case e.Type == lease.EventExpired:
-			f.recorder.RecordGrantEnd(kind, e.Name, e.EndReason.String())
+			f.recorder.RecordGrantEnd(kind, e.Name, e.EndReason.String(), e.HeldFor.Seconds())
 			f.recorder.RecordExpiryDelay(e.ExpiryDelay.Seconds())
 		case e.Type.EndsGrant():
-			f.recorder.RecordGrantEnd(kind, e.Name, e.EndReason.String())
+			f.recorder.RecordGrantEnd(kind, e.Name, e.EndReason.String(), e.HeldFor.Seconds())
 		}
 	}
 }
@@ -321,8 +320,8 @@ type Recorder interface {
 	RecordCommitDuration(seconds float64) // the time from proposing an entry until it was applied
 	RecordBatchSize(commands int)         // the number of commands in an entry
 	RecordLeaderChange()
-	RecordGrant(kind, name string, waitSeconds float64) // kind is "lock" or "election"
-	RecordGrantEnd(kind, name, reason string)
+	RecordGrant(kind, name string) // kind is "lock" or "election"
+	RecordGrantEnd(kind, name, reason string, heldSeconds float64)
 	RecordRenewalMargin(ratio float64) // the fraction of the TTL that remained at a renewal
 	RecordExpiryDelay(seconds float64) // how long after its deadline a lease expired
 }

@@ -65,6 +65,23 @@ groups:
           description: "Each cluster can grant the same lock, so two jobs may run concurrently. Keep one cluster, and see the runbook for how to move the other nodes into it."
           runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockmultipleclusters
 
+      # Covers the elections in --metrics-names. If no node reports an election's holders, as in a Raft outage, the rule
+      # falls back to the leader checks of the sidecars. Those are also 0 for the name of a lock, so the fallback applies
+      # only to names that recently had a leader, or whose alert is already active.
+      - alert: SidelockElectionWithoutLeader
+        expr: >-
+          (
+          max by (job, name) (sidelock_resource_holders{kind="election"})
+          or max by (job, name) (sidelock_election_is_leader) and on (job, name)
+          (max_over_time(sidelock_election_is_leader[1h]) == 1 or ALERTS{alertname="SidelockElectionWithoutLeader"})
+          ) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }}: the election {{ $labels.name }} has no leader"
+          description: "No replica is doing the work of this election. Check that its candidates are running, and run `sidelock status` on their sidecars."
+          runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockelectionwithoutleader
+
       # Fires on more than 10 expirations in 5 minutes, if that is over three times the rate of the preceding hour.
       - alert: SidelockExpirySpike
         expr: >-
@@ -249,10 +266,10 @@ groups:
           description: "Held locks are still renewed. `sidelock locks` shows who holds the most. Release unused locks, or raise the limit."
           runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockleaselimitreached
 
-      # Growth that stops within 30 minutes is normal: an application has started, and its replicas are queued as
-      # standbys.
+      # Growth that stops within 30 minutes is normal: an application has started, and its replicas are queued for
+      # a lock.
       - alert: SidelockQueueGrowing
-        expr: max by (job) (sidelock_waiters) - max by (job) (sidelock_waiters offset 10m) > 20
+        expr: max by (job) (sidelock_waiters{kind="lock"}) - max by (job) (sidelock_waiters{kind="lock"} offset 10m) > 20
         for: 30m
         labels: {severity: warning}
         annotations:

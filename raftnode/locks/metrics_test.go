@@ -1,0 +1,105 @@
+package locks
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/sidelock/sidelock/lease"
+)
+
+type fakeRecorder struct {
+	mu     sync.Mutex
+	events []string
+}
+
+func (r *fakeRecorder) add(format string, args ...any) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.events = append(r.events, fmt.Sprintf(format, args...))
+}
+
+func (r *fakeRecorder) RecordAcquireDuration(kind, name string, seconds float64) {
+	r.add("%s %s took %.0fs", kind, name, seconds)
+}
+
+func (r *fakeRecorder) RecordAcquireRejection(_, name, reason string) { r.add("%s %s", name, reason) }
+
+func (r *fakeRecorder) RecordLockWait(name string, seconds float64) {
+	r.add("%s waited %.0fs", name, seconds)
+}
+
+// wantRecorded checks the events since its last call.
+func wantRecorded(t *testing.T, s *Service, want ...string) {
+	t.Helper()
+	synctest.Wait()
+	r := s.cfg.Recorder.(*fakeRecorder)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !slices.Equal(r.events, want) {
+		t.Errorf("recorded %q, want %q", r.events, want)
+	}
+	r.events = nil
+}
+
+func TestMetrics_EachWayToAcquire_CountsOnce(t *testing.T) {
+	for name, acquire := range map[string]func(*Service, lease.Command, time.Duration){
+		"AcquireUntil": func(s *Service, c lease.Command, wait time.Duration) { _, _ = s.Acquire(s.ctx, c, wait) },
+		"Hold":         func(s *Service, c lease.Command, wait time.Duration) { _, _, _ = s.Hold(s.ctx, c, wait) },
+		"StartHold": func(s *Service, c lease.Command, wait time.Duration) {
+			s.StartHold(s.ctx, c, wait, func() {}, func(Hold, TimedResult, error) {})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withService(t, func(t *testing.T, _ *fakeCluster, s *Service) {
+				holder, waiter := acquireCmd(lease.KindLock, "x", "a"), acquireCmd(lease.KindLock, "x", "b")
+				acquire(s, holder, 0)
+				wantRecorded(t, s, "lock x took 0s", "x waited 0s")
+				acquire(s, holder, 0)
+				s.ResumeHolds(s.ctx, []lease.Command{holder}, func(int) {}, func(int, Hold, TimedResult, error) {})
+				wantRecorded(t, s)
+
+				acquire(s, acquireCmd(lease.KindLock, "x", "c"), 0)
+				wantRecorded(t, s, "lock x took 0s", "x lock_held")
+				go acquire(s, acquireCmd(lease.KindLock, "x", "d"), time.Second)
+				time.Sleep(2 * time.Second)
+				wantRecorded(t, s, "lock x took 0s", "x wait_timeout")
+
+				for range 2 { // the second request is a retry
+					waiter.AcquireAttemptID++
+					go acquire(s, waiter, time.Minute)
+					time.Sleep(time.Second)
+				}
+				_, _ = s.Do(s.ctx, releaseCmd(holder))
+				wantRecorded(t, s, "lock x took 0s", "x waited 2s")
+			})
+		})
+	}
+}
+
+func TestMetrics_Standby_IsNotALockWait(t *testing.T) {
+	withService(t, func(t *testing.T, _ *fakeCluster, s *Service) {
+		leader := acquireCmd(lease.KindElection, "e", "a")
+		leader.Wait = true
+		_, _ = s.Do(s.ctx, leader)
+		_, _, _ = s.Hold(s.ctx, acquireCmd(lease.KindElection, "e", "b"), -1)
+		_, _ = s.Do(s.ctx, releaseCmd(leader))
+		wantRecorded(t, s, "election e took 0s", "election e took 0s")
+	})
+}
+
+func TestMetrics_MultiLock_RejectionNamesTheHeldLock(t *testing.T) {
+	withService(t, func(t *testing.T, _ *fakeCluster, s *Service) {
+		s.Start(s.ctx, acquireCmd(lease.KindLock, "y", "a"), func(TimedResult, error) {})
+		wantRecorded(t, s, "lock y took 0s", "y waited 0s")
+		both := acquireCmd(lease.KindLock, "x", "b")
+		both.ExtraNames = []string{"y"}
+		s.Start(s.ctx, both, func(TimedResult, error) {})
+		wantRecorded(t, s, "lock x took 0s", "lock y took 0s", "y lock_held")
+		_, _ = s.Acquire(s.ctx, both, time.Second)
+		wantRecorded(t, s, "lock x took 0s", "lock y took 0s", "y wait_timeout")
+	})
+}

@@ -1,0 +1,182 @@
+//go:build e2e
+
+package monitoring_test
+
+import (
+	"errors"
+	"fmt"
+	"os/exec"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/client"
+	"github.com/sidelock/sidelock/test/support/testcluster"
+	"github.com/sidelock/sidelock/test/support/testenv"
+)
+
+const guideFile = "../../docs/operations/monitoring.md"
+
+// The questions, in the order of both the guide's queries and the dashboard's first row.
+const (
+	whoLeads = iota
+	standbys
+	leaderChanges
+	lostGrants
+	holdTime
+	waitTime
+	refusals
+	acquireLatency
+	questionCount
+)
+
+// lockMethod is a way to use a lock. Its command acquires and releases $LOCK through $API, and waits if $WAIT is set.
+type lockMethod struct{ label, command string }
+
+var lockMethods = []lockMethod{
+	{"curl", `id=lease-0123456789-0123456789-$WAIT; url=$API/v1/locks/$LOCK
+		curl -fs -d lease=$id -d ttl=1h ${WAIT:+-d wait=1h} $url && curl -fs -X DELETE -d lease=$id $url`},
+	{"stream", `id=stream-0123456789-0123456789-$WAIT; url=$API/v1/locks/$LOCK
+		curl -fsN -d lease=$id -d wait=${WAIT:-0s} $url/hold |
+		{ grep -q '"held"' && curl -fs -X DELETE -d lease=$id $url && cat; }`},
+	{"run", `flag=${WAIT:+--wait=1h}; "$PROGRAM" run --server $API ${flag:---no-wait} $LOCK -- true`},
+	{label: "order-*"}, // the Go client
+}
+
+func (m lockMethod) lockName() string { return strings.Replace(m.label, "*", "17", 1) }
+
+func (m lockMethod) use(t *testing.T, n *testcluster.Node, wait string) error {
+	if m.command != "" {
+		cmd := exec.CommandContext(t.Context(), "sh", "-c", m.command)
+		cmd.Env = append(cmd.Environ(), "API=http://"+n.API, "LOCK="+m.lockName(), "WAIT="+wait, "PROGRAM="+testcluster.Binary())
+		return cmd.Run()
+	}
+	c, err := client.New("http://" + n.API)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	acquire := c.Lock
+	if wait == "" {
+		acquire = c.TryLock
+	}
+	lock, err := acquire(t.Context(), m.lockName(), client.LockOptions{})
+	if err != nil {
+		return err
+	}
+	return lock.Release(t.Context())
+}
+
+// application is an application whose sidecar is a proxy. It competes with the clients of a node that is not scraped.
+type application struct {
+	*prometheus
+	sidecar, rival *testcluster.Node
+}
+
+func TestQuestions_GuideAndDashboard_ReturnExpectedValues(t *testing.T) {
+	t.Parallel()
+	testenv.Require(t, "prometheus")
+	testenv.Require(t, "curl")
+	flags := []string{"--ops-addr", "127.0.0.1:0", "--metrics-names", "curl,stream,run,order-*,mail"}
+	cluster := testcluster.Start(t, 1, flags...)
+	flags = append(append(flags, testcluster.JoinArgs(cluster.Nodes[0])...), "--role", "proxy", "--bootstrap-expect", "1")
+	a := application{sidecar: cluster.AddNode("sidecar", flags...)}
+	a.sidecar.Start()
+	a.prometheus = startPrometheus(t, cluster, "prometheus")
+	a.rival = cluster.AddNode("rival", flags...)
+	a.rival.Start()
+	cluster.AwaitReady()
+	a.await(`sum(sidelock_ready) == 2`,
+		`absent({__name__=~"sidelock_(grant.*|resource.*|leases|locks_held|waiters)"} and on (instance) `+onProxy+`)`)
+
+	for _, m := range lockMethods {
+		a.checkLock(m)
+	}
+	a.checkElection()
+	a.await(`sum(sidelock_grants_total{kind="lock"}) == 8`, `sum(sidelock_lock_wait_seconds_count) == 4`,
+		`count(sidelock_resource_holders{kind="election"}) == 1`, `absent({name="order-17"})`)
+
+	cluster.Nodes[0].Kill() // the sidecar still knows that its candidate leads
+	a.await(`sum(sidelock_raft_has_leader) == 0`)
+	a.wantAnswer(whoLeads, "mail", 1, 1)
+}
+
+const onProxy = `sidelock_role{role="proxy"} == 1`
+
+// checkLock has the application be refused once, and then wait until the rival loses the lock.
+func (a application) checkLock(m lockMethod) {
+	t, path, start := a.t, "/v1/locks/"+m.lockName(), time.Now()
+	token := a.rival.Post(path, "ttl", "1h").Want(t, 201).Body.Token
+	if m.use(t, a.sidecar, "") == nil {
+		t.Fatalf("%s acquired a held lock", m.label)
+	}
+	done := make(chan error, 1)
+	go func() { done <- m.use(t, a.sidecar, "1h") }()
+	a.await(`max(sidelock_waiters{kind="lock"}) == 1`,
+		fmt.Sprintf(`sum(sidelock_acquire_duration_seconds_count{name=%q}) == 2`, m.label))
+	untilQueued := time.Since(start).Seconds()
+	time.Sleep(150 * time.Millisecond) // puts the wait and the rival's hold above the bucket for 0.1 s
+	a.rival.AdminRequest("DELETE", fmt.Sprint(path, "/holders/", token), "immediate", "true", "message", "stuck").Want(t, 200)
+	if err := <-done; err != nil {
+		t.Fatalf("%s: %v", m.label, err)
+	}
+	limit := 5 * time.Since(start).Seconds() // a bucket ends at up to five times its start
+	a.wantAnswer(holdTime, m.label, 0.1, limit)
+	a.wantAnswer(waitTime, m.label, 0.1, limit)
+	a.wantAnswer(acquireLatency, m.label, 0, limit)
+	a.wantAnswer(refusals, m.label, 1, 1.4) // increase() extrapolates
+	a.wantAnswer(lostGrants, m.label, 1, 1.4)
+	a.await(fmt.Sprintf(`sum(sidelock_acquire_duration_seconds_sum{name=%q}) < %f`, m.label, untilQueued))
+}
+
+// checkElection has the application stand by, and then take over from the rival.
+func (a application) checkElection() {
+	t := a.t
+	lease := a.rival.Post("/v1/elections/mail", "ttl", "1h").Want(t, 201).Body.Lease
+	c, err := client.New("http://" + a.sidecar.API)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	if _, err := c.Campaign(t.Context(), "other", "", client.LeaseOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	a.await(`sidelock_requests_total{op=~"election_.*"} > 0`, `sum(sidelock_grants_total{kind="election", name=""}) == 1`)
+
+	a.sidecar.Hold("/v1/elections/mail", "ttl", "1h").WantStarted(t)
+	a.wantAnswer(standbys, "mail", 1, 1)
+	a.await(`max(sidelock_election_is_leader) == 0`, `sidelock_waiters{kind="election"} == 1`,
+		`sidelock_waiters{kind="lock"} == 0`, `sum(sidelock_holds{kind="lock"}) == 0`,
+		`sum(sidelock_holds{kind="election", state="waiting"}) == 1`)
+	a.rival.Delete("/v1/elections/mail", "lease", lease).Want(t, 200)
+	a.wantAnswer(whoLeads, "mail", 1, 1)
+	a.await(`sidelock_election_is_leader == 1 and on (instance) ` + onProxy)
+	a.wantAnswer(standbys, "mail", 0, 0)
+	a.wantAnswer(leaderChanges, "mail", 2, 2.4)
+}
+
+// wantAnswer waits until both the guide's query and the panel for a question return a value from low to high for a name.
+func (a application) wantAnswer(question int, name string, low, high float64) {
+	a.t.Helper()
+	guide := regexp.MustCompile(`(?m)^# .*\?\n(.+)$`).FindAllStringSubmatch(readFile(a.t, guideFile), -1)
+	if len(guide) != questionCount {
+		a.t.Fatalf("%s has %d queries, want %d", guideFile, len(guide), questionCount)
+	}
+	variables := strings.NewReplacer("$job", "sidelock", "$__rate_interval", "1h", "nightly", name)
+	for _, query := range []string{guide[question][1], dashboardPanels(a.t)[1+question].Targets[0].Expr} {
+		a.await(fmt.Sprintf(`sum((%s) and on (name) label_replace(vector(1), "name", %q, "", "")) >= %f <= %f`,
+			variables.Replace(query), name, low, high))
+	}
+}
+
+// await waits until all queries return data.
+func (p *prometheus) await(queries ...string) {
+	p.t.Helper()
+	testcluster.Eventually(p.t, testenv.Timeout, "the expected values", func() (err error) {
+		for _, query := range queries {
+			err = errors.Join(err, p.checkHasData(query))
+		}
+		return err
+	})
+}
