@@ -18,7 +18,7 @@ const UnknownValue = -1
 // The tag needs:"state" omits the series unless HasState is true, and needs:"log" omits it on a proxy.
 type Gauges struct {
 	Ready                    bool    `gauge:"ready" help:"1 if this node has joined, has caught up, is accepted by the cluster and is not shutting down, as in /readyz."`
-	HasRaftLeader            bool    `gauge:"raft_has_leader" help:"1 if this node knows a Raft leader."`
+	HasRaftLeader            bool    `gauge:"raft_has_leader" help:"1 if this node can reach a Raft leader."`
 	IsRaftLeader             bool    `gauge:"raft_is_leader" help:"1 if this node is the Raft leader."`
 	HealthyVoters            int     `gauge:"raft_healthy_voters" help:"Voters that are alive and caught up. Absent if unknown." nodes:"max"`
 	FailureTolerance         int     `gauge:"raft_failure_tolerance" help:"Number of additional voters that can fail before the cluster loses quorum. Absent if unknown." nodes:"max"`

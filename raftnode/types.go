@@ -92,6 +92,7 @@ type Status struct {
 	Members          []Member
 	OmittedProxies   int     // proxies that Members does not list; see Node.BriefStatus
 	Leader           *Member // the Raft leader to which requests are sent, or nil if none is known
+	LeaderReachable  bool    // false if Leader is only the last one that this node has heard of
 	IsRaftLeader     bool
 	Term             uint64
 	LastIndex        uint64

@@ -42,7 +42,7 @@ func (g gaugeSource) read() metrics.Gauges {
 		Ready:                       st.Ready,
 		Alarms:                      alarmGauges(st.Alarms),
 		MembershipRole:              string(st.MembershipRole),
-		HasRaftLeader:               st.Leader != nil,
+		HasRaftLeader:               st.LeaderReachable,
 		IsRaftLeader:                st.IsRaftLeader,
 		HealthyVoters:               st.HealthyVoters,
 		FailureTolerance:            max(metrics.UnknownValue, st.FailureTolerance),

@@ -139,7 +139,11 @@ func (a application) checkElection() {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	if _, err := c.Campaign(t.Context(), "other", "", client.LeaseOptions{}); err != nil {
+	other, err := c.Campaign(t.Context(), "other", "", client.LeaseOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := other.Release(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	a.await(`sidelock_requests_total{op=~"election_.*"} > 0`, `sum(sidelock_grants_total{kind="election", name=""}) == 1`)
