@@ -268,4 +268,22 @@ var workaroundMutants = []mutant{
 		Package:    "./raftnode/internal/replica",
 		Tests:      []string{"TestVerifyLeader_RaftShutDown_LeaksNoGoroutine"},
 	},
+	{
+		Workaround: "Hung disk",
+		Name:       "a leader hands over without a faster quorum",
+		File:       "raftnode/internal/replica/leadership.go",
+		Old:        "!transport.PeerCanTakeOver(to, limit) || ",
+		New:        "",
+		Package:    "./raftnode",
+		Tests:      []string{"TestHandover_SlowLeaderDisk_RequiresMuchFasterQuorum"},
+	},
+	{
+		Workaround: "Hung disk",
+		Name:       "a blocked leader leads without a quorum",
+		File:       "raftnode/internal/replica/timing.go",
+		Old:        "2 * t.LeaderLeaseTimeout",
+		New:        "200 * t.LeaderLeaseTimeout",
+		Package:    "./raftnode",
+		Tests:      []string{"TestLeadership_MainThreadBlockedWithoutQuorum_StopsLeading"},
+	},
 }
