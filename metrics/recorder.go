@@ -32,7 +32,7 @@ func (m *Metrics) RecordAcquireDuration(kind, name string, seconds float64) {
 }
 
 // RecordAcquireRejection counts a request through this node that failed because of contention. The reason is
-// "lock_held", "wait_timeout" or "too_many_waiters".
+// "lock_held", "wait_timeout", "canceled" or "too_many_waiters".
 func (m *Metrics) RecordAcquireRejection(kind, name, reason string) {
 	m.resources.match(name).ofKind(kind).rejections.inc(reason)
 }

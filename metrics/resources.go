@@ -17,7 +17,7 @@ const (
 // The values of the label reason.
 var (
 	endReasons       = []string{"released", "expired", "disconnected", "client_silent", "force_released", "transferred"}
-	rejectionReasons = []string{"lock_held", "wait_timeout", "too_many_waiters"}
+	rejectionReasons = []string{"lock_held", "wait_timeout", "canceled", "too_many_waiters"}
 )
 
 // ParsePrefix reports whether an item in the list of names is a prefix, such as "order-*", and returns it without the
@@ -70,7 +70,7 @@ func newResourceMetrics(factory promauto.Factory, names []string) *resourceMetri
 			waitAndHoldBuckets), []string{"name"}),
 		rejections: factory.NewCounterVec(counterOpts("acquire_rejections_total",
 			"Acquires and campaigns through this node that failed because of contention, by reason: lock_held, "+
-				"wait_timeout or too_many_waiters."), withReason),
+				"wait_timeout, canceled (the client stopped waiting for a lock) or too_many_waiters."), withReason),
 		grants: prometheus.NewCounterVec(counterOpts("grants_total",
 			"Grants of locks and leaderships."+helpSuffixSum), labels),
 		grantsEnded: prometheus.NewCounterVec(counterOpts("grants_ended_total",

@@ -44,10 +44,13 @@ func (s *Service) acquire(ctx context.Context, c lease.Command, wait time.Durati
 	a.metrics = metrics
 	out, err := a.acquireOrWait(ctx)
 	if callerDisconnected(ctx) && a.abandon(withdrawalOp(ctx)) {
+		a.recordWaitCanceled()
 		return TimedResult{}, errDisconnected(ctx)
 	}
 	a.detachIfFailed(err)
-	if err == nil {
+	if err == nil && out.Code == lease.LeaseEnded && out.EndReason == lease.ReasonReleased {
+		a.recordWaitCanceled()
+	} else if err == nil {
 		a.recordWaitEnd(out.Code, out.UnavailableNameIndex)
 	}
 	if err == nil && out.Code == lease.OK && a.wasQueued {

@@ -236,6 +236,9 @@ func (h *hold) applyRenewalResult(k lease.RenewalResult, sent time.Duration) {
 		if reason == lease.NotEnded {
 			reason = lease.ReasonExpired // expired too long ago to have a tombstone
 		}
+		if reason == lease.ReasonReleased {
+			h.acquisition.recordWaitCanceled()
+		}
 		h.markLostLocked(LostReason(reason.String()), k.Message)
 		return
 	}
@@ -341,8 +344,8 @@ func (h *hold) awaitGrant() {
 		out, err := h.acquisition.withdraw(h.ctx, lease.OpEndWait)
 		switch {
 		case err == nil && out.Code == lease.WaitTimeout:
-			h.acquisition.recordWaitEnd(out.Code, out.UnavailableNameIndex)
 			h.mu.Lock()
+			h.acquisition.recordWaitEnd(out.Code, out.UnavailableNameIndex)
 			h.markLostLocked(LostWaitTimeout, "")
 			h.mu.Unlock()
 		case err == nil && out.isQueued():
@@ -544,6 +547,9 @@ func (h *hold) stop() bool {
 	h.mu.Lock()
 	alreadyClosed := h.closed
 	lost := h.state.LostReason != ""
+	if !lost {
+		h.acquisition.recordWaitCanceled() // has no effect if the wait is already over
+	}
 	h.closed = true
 	h.mu.Unlock()
 	if alreadyClosed {

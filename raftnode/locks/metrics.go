@@ -19,7 +19,7 @@ type Recorder interface {
 type acquireMetrics struct {
 	startedAt time.Duration // in boot time
 	responded bool          // recordResponse has been called
-	queued    bool          // this request put the claim in the queue
+	queued    bool          // this request began a wait whose end is not yet recorded; in a hold, guarded by its mu
 	queuedAt  time.Duration // in boot time
 }
 
@@ -57,7 +57,17 @@ func (m *acquireMetrics) recordResponse(s *Service, c *lease.Command, out *Timed
 // [lease.Result.UnavailableNameIndex].
 func (a *acquisition) recordWaitEnd(code lease.Code, index int) {
 	if a.metrics.queued {
+		a.metrics.queued = false
 		a.service.recordOutcome(&a.command, code, index, a.service.cfg.BootTime()-a.metrics.queuedAt)
+	}
+}
+
+// recordWaitCanceled records that the client has stopped waiting for a lock, usually because of a timeout of its own.
+// A standby that leaves has not been refused, and neither has a client whose sidecar is shutting down.
+func (a *acquisition) recordWaitCanceled() {
+	if c := &a.command; a.metrics.queued && c.Kind == lease.KindLock && a.service.shutdownCtx.Err() == nil {
+		a.metrics.queued = false
+		a.service.cfg.Recorder.RecordAcquireRejection(c.Kind.Singular(), c.Name, "canceled")
 	}
 }
 

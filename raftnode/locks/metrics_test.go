@@ -1,6 +1,7 @@
 package locks
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"sync"
@@ -101,5 +102,47 @@ func TestMetrics_MultiLock_RejectionNamesTheHeldLock(t *testing.T) {
 		wantRecorded(t, s, "lock x took 0s", "lock y took 0s", "y lock_held")
 		_, _ = s.Acquire(s.ctx, both, time.Second)
 		wantRecorded(t, s, "lock x took 0s", "lock y took 0s", "y wait_timeout")
+	})
+}
+
+// The Go client and "sidelock run --wait" time out on their own, so the sidecar only sees them leave the queue.
+func TestMetrics_ClientStopsWaiting_CountsAsCanceled(t *testing.T) {
+	withService(t, func(t *testing.T, _ *fakeCluster, s *Service) {
+		holder := acquireCmd(lease.KindLock, "x", "a")
+		_, _ = s.Acquire(s.ctx, holder, 0)
+		wantRecorded(t, s, "lock x took 0s", "x waited 0s")
+
+		ctx, cancel := context.WithCancel(s.ctx)
+		time.AfterFunc(time.Second, cancel)
+		_, _ = s.Acquire(ctx, acquireCmd(lease.KindLock, "x", "b"), time.Minute)
+		wantRecorded(t, s, "lock x took 0s", "x canceled")
+
+		waiter := acquireCmd(lease.KindLock, "x", "c")
+		time.AfterFunc(time.Second, func() { _, _ = s.Do(s.ctx, releaseCmd(waiter)) })
+		_, _ = s.Acquire(s.ctx, waiter, time.Minute)
+		wantRecorded(t, s, "lock x took 0s", "x canceled")
+
+		closeAfter := func(c lease.Command, event func(), want string) {
+			t.Helper()
+			h, _, _ := s.Hold(s.ctx, c, time.Second)
+			event()
+			synctest.Wait()
+			h.Close(CloseOptions{Release: true})
+			wantRecorded(t, s, "lock x took 0s", want)
+		}
+		released := acquireCmd(lease.KindLock, "x", "d")
+		closeAfter(released, func() { _, _ = s.Do(s.ctx, releaseCmd(released)) }, "x canceled")
+		closeAfter(acquireCmd(lease.KindLock, "x", "e"), func() {}, "x canceled")
+		closeAfter(acquireCmd(lease.KindLock, "x", "f"), func() { time.Sleep(2 * time.Second) }, "x wait_timeout")
+		closeAfter(acquireCmd(lease.KindLock, "x", "g"), func() { _, _ = s.Do(s.ctx, releaseCmd(holder)) }, "x waited 0s")
+	})
+}
+
+func TestMetrics_StandbyLeaves_IsNotARejection(t *testing.T) {
+	withService(t, func(t *testing.T, _ *fakeCluster, s *Service) {
+		_, _, _ = s.Hold(s.ctx, acquireCmd(lease.KindElection, "e", "a"), -1)
+		h, _, _ := s.Hold(s.ctx, acquireCmd(lease.KindElection, "e", "b"), -1)
+		h.Close(CloseOptions{Release: true})
+		wantRecorded(t, s, "election e took 0s", "election e took 0s")
 	})
 }

@@ -3,6 +3,7 @@
 package monitoring_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os/exec"
@@ -97,6 +98,8 @@ func TestQuestions_GuideAndDashboard_ReturnExpectedValues(t *testing.T) {
 	a.await(`sum(sidelock_grants_total{kind="lock"}) == 8`, `sum(sidelock_lock_wait_seconds_count) == 4`,
 		`count(sidelock_resource_holders{kind="election"}) == 1`, `absent({name="order-17"})`)
 
+	a.checkClientTimeout()
+
 	cluster.Nodes[0].Kill() // the sidecar still knows that its candidate leads
 	a.await(`sum(sidelock_raft_has_leader) == 0`)
 	a.wantAnswer(whoLeads, "mail", 1, 1)
@@ -128,6 +131,21 @@ func (a application) checkLock(m lockMethod) {
 	a.wantAnswer(refusals, m.label, 1, 1.4) // increase() extrapolates
 	a.wantAnswer(lostGrants, m.label, 1, 1.4)
 	a.await(fmt.Sprintf(`sum(sidelock_acquire_duration_seconds_sum{name=%q}) < %f`, m.label, untilQueued))
+}
+
+// checkClientTimeout has the Go client give up a wait, of whose deadline the sidecar knows nothing.
+func (a application) checkClientTimeout() {
+	a.rival.Post("/v1/locks/order-18", "ttl", "1h").Want(a.t, 201)
+	c, err := client.New("http://" + a.sidecar.API)
+	if err != nil {
+		a.t.Fatal(err)
+	}
+	defer c.Close()
+	ctx, cancel := context.WithCancel(a.t.Context())
+	go func() { _, _ = c.Lock(ctx, "order-18", client.LockOptions{}) }()
+	a.await(`sum(sidelock_acquire_duration_seconds_count{name="order-*"}) == 3`)
+	cancel()
+	a.await(`sum(sidelock_acquire_rejections_total{name="order-*"}) == 2`)
 }
 
 // checkElection has the application stand by, and then take over from the rival.
