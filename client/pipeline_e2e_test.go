@@ -67,14 +67,14 @@ func TestLock_ManyLocks_ShareOneStream(t *testing.T) {
 		}
 		return nil
 	})
-	awaitMetric(t, n, "sidelock_pipeline_locks_held", locks)
+	awaitMetric(t, n, "sidelock_pipeline_holds", locks)
 	awaitMetric(t, n, "sidelock_streams", 1)
 	var releases sync.WaitGroup
 	for batch := range slices.Chunk(held, 100) {
 		releases.Go(func() { wantAllHeld(t, batch) })
 	}
 	releases.Wait()
-	awaitMetric(t, n, "sidelock_pipeline_locks_held", 0)
+	awaitMetric(t, n, "sidelock_pipeline_holds", 0)
 }
 
 // The client and the sidecar must describe the connection identically, also when a hold is resumed.
@@ -85,7 +85,7 @@ func TestLock_Loopback_IsDirect(t *testing.T) {
 	l := mustHold(t, c, "nightly", LockOptions{TTL: longTTL})
 	awaitDirect := func() {
 		t.Helper()
-		awaitMetric(t, n, "sidelock_pipeline_locks_held", 1) // a slow sidecar makes the client use unary requests at first
+		awaitMetric(t, n, "sidelock_pipeline_holds", 1) // a slow sidecar makes the client use unary requests at first
 		state, err := getLock(t.Context(), c, "nightly")
 		if err != nil || len(state.Holders) != 1 || state.Holders[0].OnDisconnect != "release" {
 			t.Fatalf("got %+v, %v; want a holder with a direct connection", state, err)
@@ -107,7 +107,7 @@ func TestLock_ProcessKilled_IsReleasedImmediately(t *testing.T) {
 	if !lines.Scan() || lines.Text() != "held" {
 		t.Fatalf("holder printed %q, want held", lines.Text())
 	}
-	awaitMetric(t, n, "sidelock_pipeline_locks_held", 1) // a slow sidecar makes the client use unary requests at first
+	awaitMetric(t, n, "sidelock_pipeline_holds", 1) // a slow sidecar makes the client use unary requests at first
 	c := newNodeClient(t, n)
 	if _, err := c.TryLock(t.Context(), "nightly", LockOptions{}); !errors.Is(err, ErrHeld) {
 		t.Fatal(err)
@@ -168,7 +168,7 @@ func TestLock_HalfDuplexProxy_IsRenewed(t *testing.T) {
 	defer c.Close()
 	for range 2 {
 		l := mustHold(t, c, "nightly", LockOptions{})
-		if kept := readMetric(t, n, "sidelock_pipeline_locks_held"); kept != "0" {
+		if kept := readMetric(t, n, "sidelock_pipeline_holds"); kept != "0" {
 			t.Error("the lock is held through the pipeline")
 		}
 		mustRelease(t, l)

@@ -36,8 +36,8 @@ type Gauges struct {
 	MaxPipelineRequestsInFlight int `gauge:"pipeline_requests_in_flight_limit" help:"Limit on sidelock_pipeline_requests_in_flight."`
 	PipelineRequestsWaiting     int `gauge:"pipeline_requests_waiting" help:"Pipelined requests that are waiting for a lock."`
 	MaxPipelineRequestsWaiting  int `gauge:"pipeline_requests_waiting_limit" help:"Limit on sidelock_pipeline_requests_waiting."`
-	PipelineLocksHeld           int `gauge:"pipeline_locks_held" help:"Locks that are held through pipelines."`
-	MaxPipelineLocksHeld        int `gauge:"pipeline_locks_held_limit" help:"Limit on sidelock_pipeline_locks_held."`
+	PipelineHolds               int `gauge:"pipeline_holds" help:"Locks and leaderships that count toward the limit on pipelined holds."`
+	MaxPipelineHolds            int `gauge:"pipeline_holds_limit" help:"Limit on sidelock_pipeline_holds."`
 
 	Connections    int `gauge:"connections" help:"Open client connections."`
 	MaxConnections int `gauge:"connections_limit" help:"Maximum number of open client connections. At the limit, idle connections are closed."`

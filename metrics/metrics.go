@@ -25,7 +25,7 @@ type Metrics struct {
 	leaderChanges      prometheus.Counter
 	membershipChanges  *prometheus.CounterVec
 	renewalMargin      prometheus.Histogram
-	expiryDelaySeconds prometheus.Histogram
+	expiryDelaySeconds *prometheus.HistogramVec
 	holdsInJeopardy    *prometheus.CounterVec
 	relayedRequests    prometheus.Counter
 	pipelineRequests   prometheus.Counter
@@ -92,8 +92,10 @@ func (m *Metrics) initSeriesAtZero() {
 	for _, change := range []string{"added", "promoted", "demoted", "removed"} {
 		m.membershipChanges.WithLabelValues(change)
 	}
-	m.holdsInJeopardy.WithLabelValues(kindLock)
-	m.holdsInJeopardy.WithLabelValues(kindElection)
+	for _, kind := range []string{kindLock, kindElection} {
+		m.holdsInJeopardy.WithLabelValues(kind)
+		m.expiryDelaySeconds.WithLabelValues(kind)
+	}
 }
 
 const namespace = "sidelock"
@@ -131,8 +133,8 @@ func newEventMetrics(reg *prometheus.Registry, names []string) *Metrics {
 		renewalMargin: factory.NewHistogram(histogramOpts("renewal_margin_ratio",
 			"Fraction of the TTL remaining at renewal. Near 0, the lease had almost expired."+helpSuffixSum,
 			renewalMarginBuckets)),
-		expiryDelaySeconds: factory.NewHistogram(histogramOpts("expiry_delay_seconds",
-			"Seconds between a lease's deadline and its actual expiry."+helpSuffixSum, expiryDelayBuckets)),
+		expiryDelaySeconds: factory.NewHistogramVec(histogramOpts("expiry_delay_seconds",
+			"Seconds between a lease's deadline and its actual expiry."+helpSuffixSum, expiryDelayBuckets), []string{"kind"}),
 		holdsInJeopardy: factory.NewCounterVec(counterOpts("jeopardy_total",
 			"Number of times that a hold went unrenewed for half of its TTL."), []string{"kind"}),
 		pipelineRequests: factory.NewCounter(counterOpts("pipeline_requests_total",

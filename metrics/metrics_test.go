@@ -23,7 +23,7 @@ var sampleGauges = Gauges{
 	Ready: true, MembershipRole: "voter", NodesByRole: map[string]int{"voter": 3, "non-voter": 2, "proxy": 7},
 	Certificates: map[string]Certificate{"peer": {ExpiresAt: 1.8e9, RenewAt: 1.7e9}},
 	Holds:        map[string]HoldCounts{"lock": {Waiting: 1, Holding: 5, InJeopardy: 2}}, OpenStreams: 11, MaxStreams: 1000,
-	PipelineRequestsInFlight: 3, MaxPipelineRequestsInFlight: 1024, PipelineRequestsWaiting: 2, MaxPipelineRequestsWaiting: 2048, PipelineLocksHeld: 7, MaxPipelineLocksHeld: 16384,
+	PipelineRequestsInFlight: 3, MaxPipelineRequestsInFlight: 1024, PipelineRequestsWaiting: 2, MaxPipelineRequestsWaiting: 2048, PipelineHolds: 7, MaxPipelineHolds: 16384,
 	Connections: 300, MaxConnections: 2048,
 	Leases: 12, LocksHeld: 9, ElectionsWithLeader: 2, StateBytes: 2048, MaxLeases: 1_000_000, MaxStateBytes: 1 << 30,
 	HasState: true, Waiters: map[string]int{"lock": 4}, Leaderships: map[string]bool{"mail": true},
@@ -106,7 +106,7 @@ func recordAllEvents(m *Metrics) {
 	m.RecordBudgetRejection("reads", "web")
 	m.RecordRelayedRequest()
 	m.RecordRenewalMargin(0.66)
-	m.RecordExpiryDelay(0.2)
+	m.RecordExpiryDelay("election", 0.2)
 }
 
 func TestGauges_ReflectSourceAtScrapeTime(t *testing.T) {
@@ -166,7 +166,7 @@ func TestEvents_UpdateTheirSeries(t *testing.T) {
 		`sidelock_grant_duration_seconds_sum{kind="lock",name="nightly"} 7`, `sidelock_jeopardy_total{kind="lock"} 1`, `sidelock_relayed_requests_total 1`,
 		`sidelock_grants_total{kind="lock",name="nightly"} 1`, `sidelock_grants_ended_total{kind="lock",name="nightly",reason="expired"} 1`,
 		`sidelock_renewal_margin_ratio_sum 0.66`,
-		`sidelock_expiry_delay_seconds_sum 0.2`)
+		`sidelock_expiry_delay_seconds_sum{kind="election"} 0.2`)
 }
 
 func TestNew_KnownLabels_StartAtZero(t *testing.T) {

@@ -79,4 +79,6 @@ func (m *Metrics) RecordRenewalMargin(ratio float64) { m.renewalMargin.Observe(r
 
 // RecordExpiryDelay records the time between a lease's deadline and its actual expiry, in seconds of cluster time. As
 // with RecordGrant, only the Raft leader may call it.
-func (m *Metrics) RecordExpiryDelay(seconds float64) { m.expiryDelaySeconds.Observe(seconds) }
+func (m *Metrics) RecordExpiryDelay(kind string, seconds float64) {
+	m.expiryDelaySeconds.WithLabelValues(kind).Observe(seconds)
+}

@@ -181,7 +181,7 @@ func (f *fsm) recordMetrics(events []lease.Event) {
 			f.recorder.RecordGrant(kind, e.Name)
 		case e.Type == lease.EventExpired:
 			f.recorder.RecordGrantEnd(kind, e.Name, e.EndReason.String(), e.HeldFor.Seconds())
-			f.recorder.RecordExpiryDelay(e.ExpiryDelay.Seconds())
+			f.recorder.RecordExpiryDelay(kind, e.ExpiryDelay.Seconds())
 		case e.Type.EndsGrant():
 			f.recorder.RecordGrantEnd(kind, e.Name, e.EndReason.String(), e.HeldFor.Seconds())
 		}
@@ -322,8 +322,8 @@ type Recorder interface {
 	RecordLeaderChange()
 	RecordGrant(kind, name string) // kind is "lock" or "election"
 	RecordGrantEnd(kind, name, reason string, heldSeconds float64)
-	RecordRenewalMargin(ratio float64) // the fraction of the TTL that remained at a renewal
-	RecordExpiryDelay(seconds float64) // how long after its deadline a lease expired
+	RecordRenewalMargin(ratio float64)              // the fraction of the TTL that remained at a renewal
+	RecordExpiryDelay(kind string, seconds float64) // how long after its deadline a lease expired
 }
 
 const (
