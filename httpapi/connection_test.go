@@ -118,7 +118,7 @@ func (r fakeRecorder) RecordRequest(op, code string, seconds float64) {
 	r <- op + " " + code
 }
 
-func (r fakeRecorder) RecordJeopardy(string) { r <- "jeopardy" }
+func (r fakeRecorder) RecordJeopardy(kind string) { r <- kind + " jeopardy" }
 
 func (r fakeRecorder) RecordPipelineRequest() { r <- "line" }
 

@@ -146,3 +146,24 @@ func TestMetrics_StandbyLeaves_IsNotARejection(t *testing.T) {
 		wantRecorded(t, s, "election e took 0s", "election e took 0s")
 	})
 }
+
+// The resent command finds its claim in place, as a client's retry would, but the request has not been counted yet.
+func TestMetrics_ResendAfterLateResponse_CountsOnce(t *testing.T) {
+	withService(t, func(t *testing.T, cluster *fakeCluster, s *Service) {
+		acquires := 0
+		cluster.beforeApply = func(c *lease.Command) {
+			if c.Op != lease.OpAcquire {
+				return
+			}
+			if acquires++; acquires == 1 {
+				time.Sleep(c.TTL)
+			}
+		}
+		c := acquireCmd(lease.KindLock, "x", "a")
+		c.TTL = 3 * time.Second
+		if out, err := s.Acquire(s.ctx, c, 0); err != nil || out.Code != lease.OK || acquires != 2 {
+			t.Fatalf("got code %q and error %v after %d commands, want a grant after 2", out.Code, err, acquires)
+		}
+		wantRecorded(t, s, "lock x took 3s", "x waited 0s")
+	})
+}
