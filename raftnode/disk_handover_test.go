@@ -82,6 +82,7 @@ func TestHandover_SlowLeaderDisk_RequiresMuchFasterQuorum(t *testing.T) {
 					}
 					tc.sleep(time.Second)
 				}
+				tc.eventually(time.Second, "a Raft leader", func() bool { return tc.leader() != nil })
 				st := tc.leader().runningNode().Status()
 				if st.Term-term != test.handovers {
 					t.Errorf("got %d elections, want %d", st.Term-term, test.handovers)
