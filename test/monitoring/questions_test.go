@@ -119,7 +119,8 @@ func (a application) checkLock(m lockMethod) {
 	a.await(`max(sidelock_waiters{kind="lock"}) == 1`,
 		fmt.Sprintf(`sum(sidelock_acquire_duration_seconds_count{name=%q}) == 2`, m.label))
 	untilQueued := time.Since(start).Seconds()
-	time.Sleep(150 * time.Millisecond) // puts the wait and the rival's hold above the bucket for 0.1 s
+	// Once a scrape 150 ms later still shows the waiter, its wait and the rival's hold are above the bucket for 0.1 s.
+	a.await(fmt.Sprintf(`sidelock_waiters{kind="lock"} == 1 and timestamp(sidelock_waiters) * 1000 > %d`, time.Now().UnixMilli()+150))
 	a.rival.AdminRequest("DELETE", fmt.Sprint(path, "/holders/", token), "immediate", "true", "message", "stuck").Want(t, 200)
 	if err := <-done; err != nil {
 		t.Fatalf("%s: %v", m.label, err)
