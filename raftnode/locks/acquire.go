@@ -59,7 +59,7 @@ func (s *Service) acquire(ctx context.Context, c lease.Command, wait time.Durati
 	return out, err
 }
 
-// detachIfFailed withdraws a request whose caller receives err instead of a result, so that a grant that nobody receives
+// detachIfFailed withdraws a request whose caller receives err instead of a result, so that an undelivered grant
 // expires within [lease.WaiterTTL].
 //
 // A client that chose its lease ID can retry or release at any time, so it keeps a grant that it did not have to wait for.

@@ -23,7 +23,7 @@ type acquireMetrics struct {
 	queuedAt  time.Duration // in boot time
 }
 
-// startAcquireMetrics starts to time a request. If first is not nil, the request began when that attempt was sent.
+// startAcquireMetrics starts to time a request. If first is not nil, the request started when that attempt was sent.
 func (s *Service) startAcquireMetrics(first *firstAttempt) acquireMetrics {
 	if first != nil {
 		return acquireMetrics{startedAt: first.sentAt}
@@ -63,7 +63,7 @@ func (a *acquisition) recordWaitEnd(code lease.Code, index int) {
 }
 
 // recordWaitCanceled records that the client has stopped waiting for a lock, usually because of a timeout of its own.
-// A standby that leaves has not been refused, and neither has a client whose sidecar is shutting down.
+// A standby that leaves has not been rejected, and neither has a client whose sidecar is shutting down.
 func (a *acquisition) recordWaitCanceled() {
 	if c := &a.command; a.metrics.queued && c.Kind == lease.KindLock && a.service.shutdownCtx.Err() == nil {
 		a.metrics.queued = false

@@ -107,7 +107,7 @@ func TestQuestions_GuideAndDashboard_ReturnExpectedValues(t *testing.T) {
 
 const onProxy = `sidelock_role{role="proxy"} == 1`
 
-// checkLock has the application be refused once, and then wait until the rival loses the lock.
+// checkLock has the application be rejected once, and then wait until the rival loses the lock.
 func (a application) checkLock(m lockMethod) {
 	t, path, start := a.t, "/v1/locks/"+m.lockName(), time.Now()
 	token := a.rival.Post(path, "ttl", "1h").Want(t, 201).Body.Token

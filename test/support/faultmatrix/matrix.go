@@ -30,7 +30,7 @@ const (
 	LossRate        = 0.25
 )
 
-// Role is the role that the faulty node has when the fault begins.
+// Role is the role that the faulty node has when the fault starts.
 type Role string
 
 // A follower is a voter other than the Raft leader.
@@ -49,7 +49,7 @@ const (
 	Size      = Voters + NonVoters + Proxies
 )
 
-// Duration is how long the clients are observed after the fault begins. It covers two default TTLs, the replacement of
+// Duration is how long the clients are observed after the fault starts. It covers two default TTLs, the replacement of
 // a failed member, and the exit of a node whose disk has hung for 30 s.
 const Duration = 35 * time.Second
 
