@@ -17,11 +17,19 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sidelock/sidelock/httpapi/admission"
 	"github.com/sidelock/sidelock/test/support/testcluster"
 	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
-// readMetric returns the value of a series without labels.
+const pipelineHoldsUsage = `sidelock_budget_usage_ratio{budget="pipeline_holds",key=""}`
+
+func awaitPipelineHolds(t *testing.T, n *testcluster.Node, want float64) {
+	t.Helper()
+	awaitMetric(t, n, pipelineHoldsUsage, want/admission.MaxPipelineHolds)
+}
+
+// readMetric returns the value of a series.
 func readMetric(t *testing.T, n *testcluster.Node, name string) string {
 	t.Helper()
 	resp, err := http.Get("http://" + n.API + "/metrics")
@@ -38,8 +46,8 @@ func readMetric(t *testing.T, n *testcluster.Node, name string) string {
 	return value
 }
 
-// awaitMetric waits until a series without labels has the given value.
-func awaitMetric(t *testing.T, n *testcluster.Node, name string, want int) {
+// awaitMetric waits until a series has the given value.
+func awaitMetric(t *testing.T, n *testcluster.Node, name string, want float64) {
 	t.Helper()
 	testcluster.Eventually(t, testenv.Timeout, fmt.Sprint(name, " to be ", want), func() error {
 		if got := readMetric(t, n, name); got != fmt.Sprint(want) {
@@ -67,14 +75,14 @@ func TestLock_ManyLocks_ShareOneStream(t *testing.T) {
 		}
 		return nil
 	})
-	awaitMetric(t, n, "sidelock_pipeline_holds", locks)
+	awaitPipelineHolds(t, n, locks)
 	awaitMetric(t, n, "sidelock_streams", 1)
 	var releases sync.WaitGroup
 	for batch := range slices.Chunk(held, 100) {
 		releases.Go(func() { wantAllHeld(t, batch) })
 	}
 	releases.Wait()
-	awaitMetric(t, n, "sidelock_pipeline_holds", 0)
+	awaitPipelineHolds(t, n, 0)
 }
 
 // The client and the sidecar must describe the connection identically, also when a hold is resumed.
@@ -85,7 +93,7 @@ func TestLock_Loopback_IsDirect(t *testing.T) {
 	l := mustHold(t, c, "nightly", LockOptions{TTL: longTTL})
 	awaitDirect := func() {
 		t.Helper()
-		awaitMetric(t, n, "sidelock_pipeline_holds", 1) // a slow sidecar makes the client use unary requests at first
+		awaitPipelineHolds(t, n, 1) // a slow sidecar makes the client use unary requests at first
 		state, err := getLock(t.Context(), c, "nightly")
 		if err != nil || len(state.Holders) != 1 || state.Holders[0].OnDisconnect != "release" {
 			t.Fatalf("got %+v, %v; want a holder with a direct connection", state, err)
@@ -107,7 +115,7 @@ func TestLock_ProcessKilled_IsReleasedImmediately(t *testing.T) {
 	if !lines.Scan() || lines.Text() != "held" {
 		t.Fatalf("holder printed %q, want held", lines.Text())
 	}
-	awaitMetric(t, n, "sidelock_pipeline_holds", 1) // a slow sidecar makes the client use unary requests at first
+	awaitPipelineHolds(t, n, 1) // a slow sidecar makes the client use unary requests at first
 	c := newNodeClient(t, n)
 	if _, err := c.TryLock(t.Context(), "nightly", LockOptions{}); !errors.Is(err, ErrHeld) {
 		t.Fatal(err)
@@ -168,7 +176,7 @@ func TestLock_HalfDuplexProxy_IsRenewed(t *testing.T) {
 	defer c.Close()
 	for range 2 {
 		l := mustHold(t, c, "nightly", LockOptions{})
-		if kept := readMetric(t, n, "sidelock_pipeline_holds"); kept != "0" {
+		if kept := readMetric(t, n, pipelineHoldsUsage); kept != "0" {
 			t.Error("the lock is held through the pipeline")
 		}
 		mustRelease(t, l)

@@ -50,3 +50,10 @@ const (
 	LeaseCodes   = "../lease/types.go"
 	ReplicaCodes = "../raftnode/internal/replica/errors.go"
 )
+
+// PipelineStats returns three counts of pipelined requests: those that are running, those that are waiting for a lock,
+// and those that hold a lock.
+func (a *API) PipelineStats() (running, waiting, held int) {
+	b := a.admission
+	return b.PipelineRunning.Used(), b.PipelineWaiting.Used(), b.PipelineHolds.Used()
+}

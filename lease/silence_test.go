@@ -149,24 +149,22 @@ func TestQuery_LastHeardAgo_FollowsClientNotSidecar(t *testing.T) {
 	}
 }
 
-func TestOldestLockHolder_ComparesGrantsNotArrivals(t *testing.T) {
+func TestOldestLockHolder_AgeStartsAtGrant(t *testing.T) {
 	r := newFixture(t)
-	wantOldest := func(owner string) {
+	wantOldest := func(owner string, age time.Duration) {
 		t.Helper()
-		if h, found := r.s.OldestLockHolder(); h.Owner != owner || found != (owner != "") {
-			t.Errorf("oldest holder = %q, %v; want %q", h.Owner, found, owner)
+		if h, found := r.s.OldestLockHolder("x"); h.Owner != owner || h.HeldFor != age || found != (owner != "") {
+			t.Errorf("oldest holder = %q for %v, %v; want %q for %v", h.Owner, h.HeldFor, found, owner, age)
 		}
 	}
-	r.do(campaign("boss", "leader"))
-	wantOldest("")
+	r.do(campaign("x", "leader"))
+	r.do(acquire("y", "other"))
+	wantOldest("", 0)
 	r.do(acquire("x", "first"))
-	r.do(acquire("x", "waiter", wait))
 	r.advance(time.Second)
-	second := r.do(acquire("y", "second"))
-	wantOldest("first")
+	r.do(acquire("x", "waiter", wait))
+	wantOldest("first", time.Second)
 	r.advance(time.Second)
 	r.do(release("x", "first"))
-	wantOldest("second")
-	r.do(forceRelease("y", second.Token))
-	wantOldest("waiter")
+	wantOldest("waiter", 0)
 }

@@ -32,13 +32,6 @@ type Gauges struct {
 	OpenStreams int `gauge:"streams" help:"Open hold streams and event streams."`
 	MaxStreams  int `gauge:"streams_limit" help:"Maximum number of open streams."`
 
-	PipelineRequestsInFlight    int `gauge:"pipeline_requests_in_flight" help:"Pipelined requests in progress."`
-	MaxPipelineRequestsInFlight int `gauge:"pipeline_requests_in_flight_limit" help:"Limit on sidelock_pipeline_requests_in_flight."`
-	PipelineRequestsWaiting     int `gauge:"pipeline_requests_waiting" help:"Pipelined requests that are waiting for a lock."`
-	MaxPipelineRequestsWaiting  int `gauge:"pipeline_requests_waiting_limit" help:"Limit on sidelock_pipeline_requests_waiting."`
-	PipelineHolds               int `gauge:"pipeline_holds" help:"Locks and leaderships that count toward the limit on pipelined holds."`
-	MaxPipelineHolds            int `gauge:"pipeline_holds_limit" help:"Limit on sidelock_pipeline_holds."`
-
 	Connections    int `gauge:"connections" help:"Open client connections."`
 	MaxConnections int `gauge:"connections_limit" help:"Maximum number of open client connections. At the limit, idle connections are closed."`
 
@@ -51,8 +44,6 @@ type Gauges struct {
 	ElectionsWithLeader int    `gauge:"elections_with_leader" help:"Elections that have a leader." nodes:"max" needs:"state"`
 	StateBytes          uint64 `gauge:"state_bytes" help:"Size of names, owners, metadata and candidates' values in bytes, including overhead." nodes:"max" needs:"state"`
 	MaxStateBytes       uint64 `gauge:"state_limit_bytes" help:"Limit on sidelock_state_bytes." nodes:"max"`
-
-	OldestLockAgeSeconds float64 `gauge:"oldest_lock_age_seconds" help:"Seconds for which the oldest grant of a lock has been held, or 0 if no lock is held. Elections are not included." nodes:"max" needs:"state"`
 
 	LockValues             int    `gauge:"values" help:"Locks that have a value." nodes:"max" needs:"state"`
 	LockValueBytes         uint64 `gauge:"value_bytes" help:"Size of lock values in bytes, including overhead." nodes:"max" needs:"state"`
@@ -81,6 +72,7 @@ type Gauges struct {
 	Holds          map[string]HoldCounts  // holds open on this node, by kind
 	Waiters        map[string]int         // by kind; nil if unknown
 	Leaderships    map[string]bool        // whether a candidate on this node leads, by listed name
+	LockAges       map[string]float64     // in seconds, by listed name
 	Resources      []Resource             // resources selected for their own series
 	Rounds         []Round                // up to MaxOverdueJobs overdue jobs, and MaxOnTimeJobs others
 	// OmittedOverdueJobs counts the overdue jobs that are not in Rounds, by API key prefix.
@@ -91,11 +83,7 @@ type Gauges struct {
 type Certificate struct{ ExpiresAt, RenewAt float64 }
 
 // HoldCounts counts the open holds on a node by state.
-type HoldCounts struct {
-	Waiting    int // queued
-	Holding    int // held and renewed on time
-	InJeopardy int // held, but not renewed for half of the TTL
-}
+type HoldCounts struct{ Waiting, Holding int }
 
 // Round describes the current or most recent round of a periodic job that runs under a lock.
 type Round struct {
@@ -199,9 +187,9 @@ func emitTaggedFields(emit func(string, float64, prometheus.Labels, string), g *
 // emitHoldersAndWaiters exports the gauges that are labeled with a kind or a listed name.
 func emitHoldersAndWaiters(emit func(string, float64, prometheus.Labels, string), g *Gauges) {
 	for kind, holds := range g.Holds {
-		for state, count := range map[string]int{"waiting": holds.Waiting, "holding": holds.Holding, "jeopardy": holds.InJeopardy} {
+		for state, count := range map[string]int{"waiting": holds.Waiting, "holding": holds.Holding} {
 			emit("holds", float64(count), prometheus.Labels{"kind": kind, "state": state},
-				"Open holds, by state: waiting, holding, or jeopardy (not renewed for half of the TTL).")
+				"Open holds, by state: waiting or holding.")
 		}
 	}
 	for kind, count := range g.Waiters {
@@ -211,6 +199,10 @@ func emitHoldersAndWaiters(emit func(string, float64, prometheus.Labels, string)
 	for name, leads := range g.Leaderships {
 		emit("election_is_leader", gaugeValue(reflect.ValueOf(leads)), prometheus.Labels{"name": name},
 			"1 if a candidate on this node leads an election listed in --metrics-names, as in /health/leader.")
+	}
+	for name, seconds := range g.LockAges {
+		emit("lock_age_seconds", seconds, prometheus.Labels{"name": name},
+			"Seconds for which the oldest holder of a lock listed in --metrics-names has held it, or 0 if it is free."+helpSuffixMax)
 	}
 	for _, n := range g.Resources {
 		labels := prometheus.Labels{"kind": n.Kind, "name": n.Name}

@@ -24,7 +24,7 @@ type Metrics struct {
 	fsyncSeconds       prometheus.Histogram
 	leaderChanges      prometheus.Counter
 	membershipChanges  *prometheus.CounterVec
-	renewalMargin      prometheus.Histogram
+	renewalMargin      *prometheus.HistogramVec
 	expiryDelaySeconds *prometheus.HistogramVec
 	holdsInJeopardy    *prometheus.CounterVec
 	relayedRequests    prometheus.Counter
@@ -96,6 +96,9 @@ func (m *Metrics) initSeriesAtZero() {
 		m.holdsInJeopardy.WithLabelValues(kind)
 		m.expiryDelaySeconds.WithLabelValues(kind)
 	}
+	for _, kind := range []string{kindLock, kindElection, "lease"} {
+		m.renewalMargin.WithLabelValues(kind)
+	}
 }
 
 const namespace = "sidelock"
@@ -130,9 +133,10 @@ func newEventMetrics(reg *prometheus.Registry, names []string) *Metrics {
 				"A node that sees more changes than its peers has an unreliable network link.")),
 		membershipChanges: factory.NewCounterVec(counterOpts("membership_changes_total",
 			"Members that this node, as Raft leader, added, promoted, demoted or removed."), []string{"change"}),
-		renewalMargin: factory.NewHistogram(histogramOpts("renewal_margin_ratio",
-			"Fraction of the TTL remaining at renewal. Near 0, the lease had almost expired."+helpSuffixSum,
-			renewalMarginBuckets)),
+		renewalMargin: factory.NewHistogramVec(histogramOpts("renewal_margin_ratio",
+			"Fraction of the TTL remaining when a client renewed; holds are not included. Near 0, the lease had almost "+
+				"expired. The kind is lease if the client renewed a whole lease."+helpSuffixSum,
+			renewalMarginBuckets), []string{"kind"}),
 		expiryDelaySeconds: factory.NewHistogramVec(histogramOpts("expiry_delay_seconds",
 			"Seconds between a lease's deadline and its actual expiry."+helpSuffixSum, expiryDelayBuckets), []string{"kind"}),
 		holdsInJeopardy: factory.NewCounterVec(counterOpts("jeopardy_total",

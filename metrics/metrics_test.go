@@ -22,8 +22,8 @@ var sampleGauges = Gauges{
 	Term: 7, LastIndex: 120, CommitIndex: 119, AppliedIndex: 118, ReplicaStaleness: 0.25,
 	Ready: true, MembershipRole: "voter", NodesByRole: map[string]int{"voter": 3, "non-voter": 2, "proxy": 7},
 	Certificates: map[string]Certificate{"peer": {ExpiresAt: 1.8e9, RenewAt: 1.7e9}},
-	Holds:        map[string]HoldCounts{"lock": {Waiting: 1, Holding: 5, InJeopardy: 2}}, OpenStreams: 11, MaxStreams: 1000,
-	PipelineRequestsInFlight: 3, MaxPipelineRequestsInFlight: 1024, PipelineRequestsWaiting: 2, MaxPipelineRequestsWaiting: 2048, PipelineHolds: 7, MaxPipelineHolds: 16384,
+	Holds:        map[string]HoldCounts{"lock": {Waiting: 1, Holding: 5}}, OpenStreams: 11, MaxStreams: 1000,
+	LockAges:    map[string]float64{"nightly": 90},
 	Connections: 300, MaxConnections: 2048,
 	Leases: 12, LocksHeld: 9, ElectionsWithLeader: 2, StateBytes: 2048, MaxLeases: 1_000_000, MaxStateBytes: 1 << 30,
 	HasState: true, Waiters: map[string]int{"lock": 4}, Leaderships: map[string]bool{"mail": true},
@@ -105,7 +105,7 @@ func recordAllEvents(m *Metrics) {
 	m.RecordPipelineRejection()
 	m.RecordBudgetRejection("reads", "web")
 	m.RecordRelayedRequest()
-	m.RecordRenewalMargin(0.66)
+	m.RecordRenewalMargin("lock", 0.66)
 	m.RecordExpiryDelay("election", 0.2)
 }
 
@@ -122,7 +122,7 @@ func TestGauges_ReflectSourceAtScrapeTime(t *testing.T) {
 		`sidelock_alarm{type="disk_stalled"} 1`, `sidelock_alarm{type="rounds_full"} 0`, `sidelock_round_histories_limit 341`,
 		`sidelock_ready 1`, `sidelock_role{role="voter"} 1`, `sidelock_role{role="non-voter"} 0`, `sidelock_role{role="proxy"} 0`,
 		`sidelock_replica_staleness_seconds 0.25`, `sidelock_nodes{role="proxy"} 7`, `sidelock_certificate_expiry_timestamp_seconds{use="peer"} 1.8e+09`, `sidelock_certificate_renewal_timestamp_seconds{use="peer"} 1.7e+09`,
-		`sidelock_holds{kind="lock",state="waiting"} 1`, `sidelock_holds{kind="lock",state="holding"} 5`, `sidelock_holds{kind="lock",state="jeopardy"} 2`,
+		`sidelock_holds{kind="lock",state="waiting"} 1`, `sidelock_holds{kind="lock",state="holding"} 5`, `sidelock_lock_age_seconds{name="nightly"} 90`,
 		`sidelock_streams 11`, `sidelock_streams_limit 1000`, `sidelock_connections 300`, `sidelock_connections_limit 2048`, `sidelock_leases_limit 1e+06`,
 		`sidelock_values 5`, `sidelock_value_bytes 512`, `sidelock_value_limit_bytes 2.68435456e+08`, `sidelock_state_bytes 2048`, `sidelock_state_limit_bytes 1.073741824e+09`, `sidelock_filesystem_free_bytes 8192`, `sidelock_filesystem_size_bytes 16384`,
 		`sidelock_resource_holders{kind="lock",name="nightly"} 1`, `sidelock_resource_waiters{kind="lock",name="nightly"} 3`,
@@ -165,7 +165,7 @@ func TestEvents_UpdateTheirSeries(t *testing.T) {
 		`sidelock_acquire_rejections_total{kind="lock",name="",reason="lock_held"} 1`,
 		`sidelock_grant_duration_seconds_sum{kind="lock",name="nightly"} 7`, `sidelock_jeopardy_total{kind="lock"} 1`, `sidelock_relayed_requests_total 1`,
 		`sidelock_grants_total{kind="lock",name="nightly"} 1`, `sidelock_grants_ended_total{kind="lock",name="nightly",reason="expired"} 1`,
-		`sidelock_renewal_margin_ratio_sum 0.66`,
+		`sidelock_renewal_margin_ratio_sum{kind="lock"} 0.66`,
 		`sidelock_expiry_delay_seconds_sum{kind="election"} 0.2`)
 }
 

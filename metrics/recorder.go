@@ -73,9 +73,11 @@ func (m *Metrics) RecordBudgetRejection(budget, key string) {
 // RecordRelayedRequest counts a request that is relayed to the Raft leader through another member.
 func (m *Metrics) RecordRelayedRequest() { m.relayedRequests.Inc() }
 
-// RecordRenewalMargin records the fraction of the TTL, from 0 to 1, that remained when a lease was renewed. As with
-// RecordGrant, only the Raft leader may call it.
-func (m *Metrics) RecordRenewalMargin(ratio float64) { m.renewalMargin.Observe(ratio) }
+// RecordRenewalMargin records the fraction of the TTL, from 0 to 1, that remained when a lease was renewed. The kind
+// is "lease" for a renewal of a whole lease. As with RecordGrant, only the Raft leader may call it.
+func (m *Metrics) RecordRenewalMargin(kind string, ratio float64) {
+	m.renewalMargin.WithLabelValues(kind).Observe(ratio)
+}
 
 // RecordExpiryDelay records the time between a lease's deadline and its actual expiry, in seconds of cluster time. As
 // with RecordGrant, only the Raft leader may call it.

@@ -131,7 +131,6 @@ func TestHold_Partition_IsLostBeforeNextGrant(t *testing.T) {
 				tc.isolate(cut)
 
 				var jeopardy bool
-				var inJeopardy int // the highest count seen
 				var lost, deposed, granted, led time.Time
 				for granted.IsZero() || led.IsZero() || lost.IsZero() || deposed.IsZero() {
 					now := hold.State()
@@ -142,7 +141,6 @@ func TestHold_Partition_IsLostBeforeNextGrant(t *testing.T) {
 						}
 					}
 					jeopardy = jeopardy || now.ClaimState == lease.ClaimHolding && now.ValidFor < 5*time.Second && now.LastRenewalCode != lease.OK
-					inJeopardy = max(inJeopardy, cut.holdCounts().InJeopardy)
 					if _, _, leads := cut.runningNode().IsLeader("e"); !leads && deposed.IsZero() {
 						deposed = time.Now()
 					}
@@ -162,12 +160,16 @@ func TestHold_Partition_IsLostBeforeNextGrant(t *testing.T) {
 				if late := granted.Sub(lost); late > 2*time.Second {
 					t.Errorf("granted only %v after the holder's deadline", late)
 				}
-				if !jeopardy || inJeopardy != 2 {
-					t.Errorf("holder notified of jeopardy: %v, want true; got %d holds in jeopardy, want 2", jeopardy, inJeopardy)
+				if !jeopardy {
+					t.Error("the holder was not notified of jeopardy")
 				}
 				hold.Close(disconnectWhileHolding)
 				chief.Close(disconnectWhileHolding)
 				successor.Close(disconnectWhileHolding)
+				successor.MarkReleased() // closing twice counts once
+				if c, o := cut.holdCounts(), other.holdCounts(); c != (locks.HoldCounts{}) || o != (locks.HoldCounts{}) {
+					t.Errorf("counts after closing all holds: %+v and %+v", c, o)
+				}
 			})
 		})
 	}
@@ -491,6 +493,6 @@ func TestHold_WaitsThroughTwoSidecars_KeepsOneClaim(t *testing.T) {
 
 // holdCounts counts the holds of both kinds.
 func (h *testHost) holdCounts() locks.HoldCounts {
-	a, b := h.runningNode().HoldCounts()
-	return locks.HoldCounts{Waiting: a.Waiting + b.Waiting, Holding: a.Holding + b.Holding, InJeopardy: a.InJeopardy + b.InJeopardy}
+	a, b := h.runningNode().HoldCounts(lease.KindLock), h.runningNode().HoldCounts(lease.KindElection)
+	return locks.HoldCounts{Waiting: a.Waiting + b.Waiting, Holding: a.Holding + b.Holding}
 }

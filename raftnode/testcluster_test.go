@@ -519,7 +519,7 @@ func (nopRecorder) RecordGrantEnd(_, _, _ string, _ float64)     {}
 func (nopRecorder) RecordAcquireDuration(_, _ string, _ float64) {}
 func (nopRecorder) RecordAcquireRejection(_, _, _ string)        {}
 func (nopRecorder) RecordLockWait(string, float64)               {}
-func (nopRecorder) RecordRenewalMargin(float64)                  {}
+func (nopRecorder) RecordRenewalMargin(string, float64)          {}
 func (nopRecorder) RecordExpiryDelay(string, float64)            {}
 
 // Acquire calls AcquireUntil with no additional condition that stops the wait.

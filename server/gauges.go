@@ -36,61 +36,50 @@ func (g gaugeSource) read() metrics.Gauges {
 	staleness := g.node.ReplicaStaleness() // read first, in case the replica catches up during the scrape
 	counts := g.node.StateCounts()
 	settings := g.node.ReplicaClusterSettings()
-	running, waiting, held := g.api.PipelineStats()
 	out := metrics.Gauges{
-		ClusterID:                   st.ClusterID,
-		Ready:                       st.Ready,
-		Alarms:                      alarmGauges(st.Alarms),
-		MembershipRole:              string(st.MembershipRole),
-		HasRaftLeader:               st.LeaderReachable,
-		IsRaftLeader:                st.IsRaftLeader,
-		HealthyVoters:               st.HealthyVoters,
-		FailureTolerance:            max(metrics.UnknownValue, st.FailureTolerance),
-		Term:                        st.Term,
-		FeatureLevel:                cmp.Or(int(st.FeatureLevel), metrics.UnknownValue),
-		LastIndex:                   st.LastIndex,
-		CommitIndex:                 st.CommitIndex,
-		AppliedIndex:                st.AppliedIndex,
-		ReplicaStaleness:            metrics.UnknownValue,
-		OldestUncommittedSeconds:    g.node.OldestUncommittedAge().Seconds(),
-		NodesByRole:                 countNodesByRole(st),
-		Certificates:                g.certificateGauges(),
-		BudgetUsage:                 g.api.BudgetUsage(),
-		OpenStreams:                 g.api.OpenStreams(),
-		MaxStreams:                  admission.MaxStreams,
-		PipelineRequestsInFlight:    running,
-		MaxPipelineRequestsInFlight: admission.MaxPipelineRunningRequests,
-		PipelineRequestsWaiting:     waiting,
-		MaxPipelineRequestsWaiting:  admission.MaxPipelineWaitingRequests,
-		PipelineHolds:               held,
-		MaxPipelineHolds:            admission.MaxPipelineHolds,
-		Connections:                 g.clientConnLimit.OpenCount(),
-		MaxConnections:              g.maxConns,
-		Leases:                      counts.Leases,
-		LocksHeld:                   counts.LocksHeld,
-		OldestLockAgeSeconds:        metrics.UnknownValue,
-		ElectionsWithLeader:         counts.ElectionsWithLeader,
-		StateBytes:                  counts.StateBytes,
-		MaxLeases:                   settings.MaxLeases,
-		MaxStateBytes:               settings.MaxStateBytes,
-		LockValues:                  counts.LockValues,
-		LockValueBytes:              counts.LockValueBytes,
-		MaxTotalLockValueBytes:      uint64(settings.MaxTotalLockValueBytes()),
-		RoundHistories:              counts.RoundHistories,
-		MaxRoundHistories:           settings.MaxRoundHistories(),
-		DataDirBytes:                raftnode.DiskUsage(g.cfg.DataDir),
-		FilesystemFreeBytes:         metrics.UnknownValue,
-		FilesystemSizeBytes:         metrics.UnknownValue,
-		AuditRecordsDropped:         metrics.UnknownValue,
+		ClusterID:                st.ClusterID,
+		Ready:                    st.Ready,
+		Alarms:                   alarmGauges(st.Alarms),
+		MembershipRole:           string(st.MembershipRole),
+		HasRaftLeader:            st.LeaderReachable,
+		IsRaftLeader:             st.IsRaftLeader,
+		HealthyVoters:            st.HealthyVoters,
+		FailureTolerance:         max(metrics.UnknownValue, st.FailureTolerance),
+		Term:                     st.Term,
+		FeatureLevel:             cmp.Or(int(st.FeatureLevel), metrics.UnknownValue),
+		LastIndex:                st.LastIndex,
+		CommitIndex:              st.CommitIndex,
+		AppliedIndex:             st.AppliedIndex,
+		ReplicaStaleness:         metrics.UnknownValue,
+		OldestUncommittedSeconds: g.node.OldestUncommittedAge().Seconds(),
+		NodesByRole:              countNodesByRole(st),
+		Certificates:             g.certificateGauges(),
+		BudgetUsage:              g.api.BudgetUsage(),
+		OpenStreams:              g.api.OpenStreams(),
+		MaxStreams:               admission.MaxStreams,
+		Connections:              g.clientConnLimit.OpenCount(),
+		MaxConnections:           g.maxConns,
+		Leases:                   counts.Leases,
+		LocksHeld:                counts.LocksHeld,
+		ElectionsWithLeader:      counts.ElectionsWithLeader,
+		StateBytes:               counts.StateBytes,
+		MaxLeases:                settings.MaxLeases,
+		MaxStateBytes:            settings.MaxStateBytes,
+		LockValues:               counts.LockValues,
+		LockValueBytes:           counts.LockValueBytes,
+		MaxTotalLockValueBytes:   uint64(settings.MaxTotalLockValueBytes()),
+		RoundHistories:           counts.RoundHistories,
+		MaxRoundHistories:        settings.MaxRoundHistories(),
+		DataDirBytes:             raftnode.DiskUsage(g.cfg.DataDir),
+		FilesystemFreeBytes:      metrics.UnknownValue,
+		FilesystemSizeBytes:      metrics.UnknownValue,
+		AuditRecordsDropped:      metrics.UnknownValue,
 	}
 	out.Rounds, out.OmittedOverdueJobs = selectRoundGauges(g.lockRoundGauges(time.Now()), g.keyring.Prefixes())
 	if staleness >= 0 {
 		out.HasState, out.ReplicaStaleness = true, staleness.Seconds()
 	}
 	g.addHoldersAndWaiters(&out)
-	if age, known := g.node.OldestLockAge(); known {
-		out.OldestLockAgeSeconds = age.Seconds()
-	}
 	if g.cfg.AuditRecordsDropped != nil {
 		out.AuditRecordsDropped = g.cfg.AuditRecordsDropped()
 	}
@@ -117,8 +106,10 @@ const maxResourceStaleness = 10 * time.Second
 // those would need a scan.
 func (g gaugeSource) addHoldersAndWaiters(out *metrics.Gauges) {
 	lock, election := lease.KindLock.Singular(), lease.KindElection.Singular()
-	lockHolds, campaigns := g.node.HoldCounts()
-	out.Holds = map[string]metrics.HoldCounts{lock: metrics.HoldCounts(lockHolds), election: metrics.HoldCounts(campaigns)}
+	out.Holds = map[string]metrics.HoldCounts{
+		lock:     metrics.HoldCounts(g.node.HoldCounts(lease.KindLock)),
+		election: metrics.HoldCounts(g.node.HoldCounts(lease.KindElection)),
+	}
 	if out.HasState {
 		waiters, standbys := g.node.WaiterCounts()
 		out.Waiters = map[string]int{lock: waiters, election: standbys}
@@ -132,7 +123,9 @@ func (g gaugeSource) addHoldersAndWaiters(out *metrics.Gauges) {
 	if !out.HasState || out.ReplicaStaleness > maxResourceStaleness.Seconds() {
 		return
 	}
+	out.LockAges = map[string]float64{}
 	for name := range out.Leaderships {
+		out.LockAges[name] = g.node.LockAge(name).Seconds()
 		for _, kind := range []lease.ResourceKind{lease.KindLock, lease.KindElection} {
 			// The list does not say which names are elections, and a lock must not look like an election without a leader.
 			if holders, waiters, found := g.node.ResourceCounts(kind, name); found || kind == lease.KindLock {

@@ -257,7 +257,7 @@ func (h *hold) applyRenewalResult(k lease.RenewalResult, sent time.Duration) {
 		h.service.renewer.scheduleAfterGrant(h.lease, h.state.TTL, sent)
 		h.acquisition.recordWaitEnd(lease.OK, 0)
 	}
-	h.state.ClaimState = k.State
+	h.setClaimStateLocked(k.State)
 	h.state.QueuePosition = k.QueuePosition
 	h.state.Token = k.Token
 	if k.State != lease.ClaimHolding {
@@ -268,6 +268,13 @@ func (h *hold) applyRenewalResult(k lease.RenewalResult, sent time.Duration) {
 	if key := h.acquisition.claimKey; key.ResourceKind == lease.KindElection {
 		h.service.cfg.ElectionCache.recordLeadership(key.Name, key.Lease, k.Token, sent, h.safeDeadline)
 	}
+}
+
+func (h *hold) setClaimStateLocked(state lease.ClaimState) {
+	if !h.closed {
+		h.service.holds.recordTransition(h, h.state.ClaimState, state)
+	}
+	h.state.ClaimState = state
 }
 
 // markLost marks the hold as lost without contacting the cluster. It does nothing if the hold is already closed or
@@ -300,7 +307,7 @@ func (h *hold) markLostLocked(reason LostReason, message string) {
 			})
 		}
 	}
-	h.state.ClaimState = lease.ClaimAbsent
+	h.setClaimStateLocked(lease.ClaimAbsent)
 	h.state.QueuePosition = 0
 	h.state.ValidFor = 0
 	h.state.LostReason = reason
@@ -549,6 +556,9 @@ func (h *hold) stop() bool {
 	lost := h.state.LostReason != ""
 	if !lost {
 		h.acquisition.recordWaitCanceled() // has no effect if the wait is already over
+	}
+	if !alreadyClosed {
+		h.service.holds.recordTransition(h, h.state.ClaimState, lease.ClaimAbsent)
 	}
 	h.closed = true
 	h.mu.Unlock()

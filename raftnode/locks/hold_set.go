@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/sidelock/sidelock/lease"
@@ -14,6 +15,8 @@ import (
 
 // holdSet is the set of a sidecar's open holds. It is safe for concurrent use.
 type holdSet struct {
+	countByState [lease.KindElection + 1][lease.ClaimHolding + 1]atomic.Int64
+
 	mu               sync.Mutex
 	all              map[*hold]struct{}
 	countByKey       map[replica.WatchKey]int // a client can open thousands of holds with one lease
@@ -60,29 +63,21 @@ func (s *Service) MarkAllHoldsLost(reason LostReason) {
 }
 
 // HoldCounts counts a sidecar's open holds by state.
-type HoldCounts struct {
-	Waiting, Holding int
-	InJeopardy       int // held, but not renewed for half of the TTL
+type HoldCounts struct{ Waiting, Holding int }
+
+// HoldCounts returns the number of open holds of a kind, in constant time.
+func (s *Service) HoldCounts(kind lease.ResourceKind) HoldCounts {
+	counts := &s.holds.countByState[kind]
+	return HoldCounts{Waiting: int(counts[lease.ClaimWaiting].Load()), Holding: int(counts[lease.ClaimHolding].Load())}
 }
 
-// HoldCounts returns the number of open holds in each state, for locks and for elections.
-func (s *Service) HoldCounts() (locks, elections HoldCounts) {
-	for _, l := range s.renewer.leases() {
-		k, c := l.describeClient(), &locks
-		if k.ResourceKind == lease.KindElection {
-			c = &elections
-		}
-		switch {
-		case k.IsWaitingRequest || k.ClaimState == lease.ClaimAbsent:
-		case k.ClaimState == lease.ClaimWaiting:
-			c.Waiting++
-		case k.InJeopardy():
-			c.InJeopardy++
-		default:
-			c.Holding++
-		}
+// recordTransition moves a hold between the counts of two states. New and closed holds count as absent.
+func (s *holdSet) recordTransition(h *hold, from, to lease.ClaimState) {
+	if from != to {
+		counts := &s.countByState[h.acquisition.claimKey.ResourceKind]
+		counts[from].Add(-1)
+		counts[to].Add(1)
 	}
-	return locks, elections
 }
 
 // ActiveClient describes a connected client that holds or waits for a lock or leadership through this sidecar. It shows
@@ -170,7 +165,9 @@ func (s *holdSet) addLostGrant(l LostGrant) {
 
 // RecentLostGrants returns the recent losses of this sidecar's holds, newest first. It does not contact the cluster.
 func (s *Service) RecentLostGrants() []LostGrant {
-	s.HoldCounts() // reading an overdue hold's state records its loss
+	for _, h := range s.holds.list() {
+		h.State() // records the loss of an overdue hold
+	}
 	s.holds.mu.Lock()
 	losses := slices.Clone(s.holds.recentLostGrants)
 	s.holds.mu.Unlock()

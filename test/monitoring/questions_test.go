@@ -121,6 +121,9 @@ func (a application) checkLock(m lockMethod) {
 	untilQueued := time.Since(start).Seconds()
 	// Once a scrape 150 ms later still shows the waiter, its wait and the rival's hold are above the bucket for 0.1 s.
 	a.await(fmt.Sprintf(`sidelock_waiters{kind="lock"} == 1 and timestamp(sidelock_waiters) * 1000 > %d`, time.Now().UnixMilli()+150))
+	if m.label == m.lockName() {
+		a.await(fmt.Sprintf(`sidelock_lock_age_seconds{name=%q} > 0.1`, m.label), `count(sidelock_lock_age_seconds > 0) == 1`)
+	}
 	a.rival.AdminRequest("DELETE", fmt.Sprint(path, "/holders/", token), "immediate", "true", "message", "stuck").Want(t, 200)
 	if err := <-done; err != nil {
 		t.Fatalf("%s: %v", m.label, err)
@@ -172,6 +175,9 @@ func (a application) checkElection() {
 	a.await(`max(sidelock_election_is_leader) == 0`, `sidelock_waiters{kind="election"} == 1`,
 		`sidelock_waiters{kind="lock"} == 0`, `sum(sidelock_holds{kind="lock"}) == 0`,
 		`sum(sidelock_holds{kind="election", state="waiting"}) == 1`)
+	a.rival.Put("/v1/elections/mail", "lease", lease).Want(t, 200)
+	a.await(`sum(sidelock_renewal_margin_ratio_count{kind="election"}) == 1`, `sum(sidelock_renewal_margin_ratio_count) == 1`,
+		`max(sidelock_lock_age_seconds) == 0`)
 	a.rival.Delete("/v1/elections/mail", "lease", lease).Want(t, 200)
 	a.wantAnswer(whoLeads, "mail", 1, 1)
 	a.await(`sidelock_election_is_leader == 1 and on (instance) ` + onProxy)

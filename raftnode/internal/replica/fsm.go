@@ -140,6 +140,7 @@ func (f *fsm) Apply(l *raft.Log) any {
 	f.Watchers.Notify(events)
 	if f.leaderTerm.Load() == l.Term { // only the leader counts events, so that each counts once
 		f.recordMetrics(events)
+		f.recordRenewalMargins(entry.Commands, results)
 	}
 	return results
 }
@@ -185,6 +186,20 @@ func (f *fsm) recordMetrics(events []lease.Event) {
 		case e.Type.EndsGrant():
 			f.recorder.RecordGrantEnd(kind, e.Name, e.EndReason.String(), e.HeldFor.Seconds())
 		}
+	}
+}
+
+func (f *fsm) recordRenewalMargins(commands []lease.Command, results []lease.Result) {
+	for i := range results {
+		remaining := results[i].RemainingBeforeRenewal
+		if remaining <= 0 {
+			continue
+		}
+		kind := "lease" // it may hold both locks and leaderships
+		if commands[i].Op == lease.OpRenew {
+			kind = commands[i].Kind.Singular()
+		}
+		f.recorder.RecordRenewalMargin(kind, float64(remaining)/float64(results[i].TTL))
 	}
 }
 
@@ -322,7 +337,7 @@ type Recorder interface {
 	RecordLeaderChange()
 	RecordGrant(kind, name string) // kind is "lock" or "election"
 	RecordGrantEnd(kind, name, reason string, heldSeconds float64)
-	RecordRenewalMargin(ratio float64)              // the fraction of the TTL that remained at a renewal
+	RecordRenewalMargin(kind string, ratio float64) // the fraction of the TTL that remained at a renewal
 	RecordExpiryDelay(kind string, seconds float64) // how long after its deadline a lease expired
 }
 

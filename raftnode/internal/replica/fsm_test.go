@@ -48,7 +48,7 @@ func (nopObserver) RecordBatchSize(int)                      {}
 func (nopObserver) RecordLeaderChange()                      {}
 func (nopObserver) RecordGrant(string, string)               {}
 func (nopObserver) RecordGrantEnd(_, _, _ string, _ float64) {}
-func (nopObserver) RecordRenewalMargin(float64)              {}
+func (nopObserver) RecordRenewalMargin(string, float64)      {}
 func (nopObserver) RecordExpiryDelay(string, float64)        {}
 func (nopObserver) OnApply([]lease.Event, time.Duration)     {}
 func (nopObserver) OnRestore(*lease.State, time.Duration)    {}

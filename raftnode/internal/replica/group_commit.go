@@ -268,9 +268,6 @@ func (l *LeaderTerm) deliverResults(batch []*Proposal, future raft.ApplyFuture, 
 	}
 	l.entryApplied.Notify()
 	for i, p := range batch {
-		if left := results[i].RemainingBeforeRenewal; left > 0 {
-			l.recorder.RecordRenewalMargin(float64(left) / float64(results[i].TTL))
-		}
 		p.OnResult(results[i], nil)
 	}
 }
