@@ -246,3 +246,13 @@ func normalizeResult(r lease.Result) lease.Result {
 	}
 	return r
 }
+
+// lastIndex returns the highest index that any replica has applied.
+func (l *appliedLog) lastIndex() (last uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for index := range l.entries {
+		last = max(last, index)
+	}
+	return last
+}

@@ -121,6 +121,8 @@ func checkDeposedLeaderReads(tc *testCluster, cut func(*testCluster, *testHost),
 	tc.awaitReady()
 }
 
+var leaderQuery = lease.Query{Type: lease.QueryResource, Kind: lease.KindElection, Name: "e"}
+
 // Local reads report their staleness and never go backward on one node, even across a restart (P11).
 func TestLocalRead_ReportsStalenessAndIsMonotonic(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {

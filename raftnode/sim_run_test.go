@@ -182,6 +182,7 @@ func (s *simulation) checkHistory() {
 func (s *simulation) runNemesisPhase(length time.Duration) {
 	until := time.Now().Add(length)
 	s.scheduleFaults(length)
+	defer s.startReaders(100 * time.Millisecond)()
 	var clients sync.WaitGroup
 	for i := range 5 {
 		c := s.newClient(fmt.Sprint("c", i))

@@ -28,6 +28,7 @@ var scenarios = []scenario{
 	{"a machine is reverted while another node is cut off", false, (*simulation).rollbackDuringPartitionScenario},
 	{"a non-voter returns to an idle cluster, and a voter dies", true, (*simulation).idleCrashScenario},
 	{"a waiter's sidecar dies, and the caller gives up elsewhere", false, (*simulation).abandonedWaitScenario},
+	{"a leader has not noticed its successor", false, (*simulation).unnoticedSuccessorScenario},
 	{"clients close free locks early", false, (*simulation).halfCloseScenario},
 }
 
@@ -53,6 +54,7 @@ func (s *simulation) runScenario(sc scenario) {
 	}
 	s.tracef("scene: %s", sc.name)
 	s.stats.add("scene: "+sc.name, 1)
+	defer s.startReaders(500 * time.Millisecond)()
 	sc.run(s)
 	s.reapFailedHosts()
 	if !s.cluster.t.Failed() && s.mustServe("after a scene", 30*time.Second) {

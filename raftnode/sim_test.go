@@ -120,7 +120,7 @@ func (s *simStats) missingCoverage() (missing []string) {
 	if calls, snapshots := s.counts["calls"], s.counts["snapshots loaded"]; n == 0 || calls < 20*n || snapshots < n {
 		missing = append(missing, fmt.Sprintf("only %d calls and %d snapshots in %d histories", calls, snapshots, n))
 	}
-	required := []string{StatHolderClosed, StatHolderReset, StatPlainForceReleased}
+	required := []string{StatHolderClosed, StatHolderReset, StatPlainForceReleased, "linearizable reads"}
 	if runtime.GOOS == "linux" { // the proof needs /proc
 		required = append(required, StatProvenDirect)
 	}
