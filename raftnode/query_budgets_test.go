@@ -24,9 +24,9 @@ func dialForwardServer(s *forward.Server) net.Conn {
 
 // forwardQueries sends a query count times, without reading the results.
 func forwardQueries(conn net.Conn, caller string, q lease.Query, count int) {
-	const frameQuery = 2
+	const frameQuery, term = 2, 0
 	requestID := make([]byte, 8)
-	body := slices.Concat(requestID, []byte{frameQuery, byte(len(caller))}, []byte(caller), lease.AppendMessage(nil, &q))
+	body := slices.Concat(requestID, []byte{frameQuery, term, byte(len(caller))}, []byte(caller), lease.AppendMessage(nil, &q))
 	frame := append(binary.BigEndian.AppendUint32(nil, uint32(len(body))), body...)
 	_, _ = conn.Write(slices.Repeat(frame, count)) // if it fails, so does the next read
 }

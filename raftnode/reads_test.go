@@ -3,10 +3,13 @@ package raftnode
 import (
 	"context"
 	"fmt"
+	"math"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/hashicorp/raft"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/internal/forward"
 	"github.com/sidelock/sidelock/raftnode/locks"
@@ -122,6 +125,134 @@ func checkDeposedLeaderReads(tc *testCluster, cut func(*testCluster, *testHost),
 }
 
 var leaderQuery = lease.Query{Type: lease.QueryResource, Kind: lease.KindElection, Name: "e"}
+
+// countRoundTrips returns how many consecutive round trips between nodes a query takes.
+func (tc *testCluster) countRoundTrips(h *testHost, q lease.Query) int {
+	const roundTrip = 10 * time.Millisecond
+	for _, from := range tc.hosts {
+		for _, to := range tc.otherHostNames(from) {
+			tc.net.Delay(from.name, to, roundTrip/2)
+		}
+	}
+	fewest := math.MaxInt
+	for range 3 { // a heartbeat may have to wait for a periodic one
+		tc.sleep(3 * roundTrip)
+		start := time.Now()
+		tc.mustQuery(h, q)
+		fewest = min(fewest, int((time.Since(start)+roundTrip-1)/roundTrip))
+	}
+	return fewest
+}
+
+func TestLinearizableRead_RoundTrips(t *testing.T) {
+	want := func(tc *testCluster, what string, h *testHost, q lease.Query, count int) {
+		if got := tc.countRoundTrips(h, q); got != count {
+			tc.t.Errorf("%s took %d round trips, want %d", what, got, count)
+		}
+	}
+	t.Run("three voters", func(t *testing.T) {
+		runCluster(t, 5, func(tc *testCluster) {
+			tc.awaitRoles(time.Minute, 3, 1, 1)
+			tc.sleep(5 * time.Second)
+			voter := tc.followersByPrecedence()[0]
+			want(tc, "a read on the leader", tc.leader(), leaderQuery, 1)
+			want(tc, "a read through a voter", voter, leaderQuery, 1)
+			want(tc, "a list through a voter", voter, lease.Query{Type: lease.QueryList, Kind: lease.KindLock, PageSize: 1}, 1)
+			want(tc, "a barrier through a voter", voter, lease.Query{Type: lease.QueryBarrier}, 2)
+			want(tc, "a read through a non-voter", tc.hostWithRole(NonVoter), leaderQuery, 2)
+			want(tc, "a read through a proxy", tc.hostWithRole(Proxy), leaderQuery, 2)
+		}, withWANTiming, withThreeVoters(1))
+	})
+	t.Run("five voters", func(t *testing.T) {
+		runCluster(t, 5, func(tc *testCluster) {
+			tc.awaitRoles(time.Minute, 5, 0, 0)
+			want(tc, "a read on the leader", tc.leader(), leaderQuery, 1)
+			want(tc, "a read through a voter", tc.follower(), leaderQuery, 2)
+		}, withWANTiming)
+	})
+}
+
+func TestLinearizableRead_OnLeader_SendsNoHeartbeats(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		tc.sleep(time.Second)
+		leader := tc.leader()
+		inst := leader.runningNode().replica.Instance()
+		const reads = 100
+		before := inst.Transport.LastAppendSeq()
+		for range reads {
+			tc.mustQuery(leader, leaderQuery)
+		}
+		// Each read takes one sequence number. A few periodic requests may be due at this instant.
+		if sent := inst.Transport.LastAppendSeq() - before - reads; sent > 4 {
+			t.Errorf("%d reads sent %d AppendEntries requests", reads, sent)
+		}
+	})
+}
+
+func TestLinearizableRead_LeaderAndSenderAreMinority_IsRejected(t *testing.T) {
+	check := func(tc *testCluster, sender *testHost) {
+		leader := tc.leader()
+		tc.mustQuery(sender, leaderQuery)
+		for _, h := range tc.hosts {
+			if h != sender && h != leader {
+				tc.net.Partition(h.name, sender.name, leader.name)
+			}
+		}
+		for _, h := range []*testHost{sender, leader} {
+			if _, _, err := h.runningNode().Query(timeoutCtx(300*time.Millisecond), leaderQuery, locks.Linearizable); err == nil {
+				tc.t.Errorf("%s served a read without a quorum", h.name)
+			}
+		}
+		tc.net.HealAll()
+	}
+	t.Run("five voters", func(t *testing.T) {
+		runCluster(t, 5, func(tc *testCluster) {
+			tc.awaitRoles(time.Minute, 5, 0, 0)
+			check(tc, tc.follower())
+		}, withWANTiming)
+	})
+	t.Run("non-voter", func(t *testing.T) {
+		runCluster(t, 4, func(tc *testCluster) {
+			tc.awaitRoles(time.Minute, 3, 1, 0)
+			tc.sleep(5 * time.Second)
+			check(tc, tc.hostWithRole(NonVoter))
+		}, withWANTiming, withThreeVoters(1))
+	})
+}
+
+// A client may learn of a change from a follower's event stream or replica, and then read it.
+func TestLinearizableRead_FollowerAppliedFirst_ReflectsEntry(t *testing.T) {
+	var slow atomic.Pointer[testHost]
+	runCluster(t, 3, func(tc *testCluster) {
+		for _, h := range tc.hosts {
+			h.stop()
+			h.configureDeps = func(d *Deps) {
+				d.testHooks.BeforeApply = func(*raft.Log) {
+					if slow.CompareAndSwap(h, nil) {
+						time.Sleep(10 * time.Second)
+					}
+				}
+			}
+			h.start()
+			tc.awaitReady()
+		}
+		leader, follower := tc.leader(), tc.follower()
+		for _, h := range []*testHost{leader, follower} {
+			tc.sleep(10 * time.Second)
+			before := leader.runningNode().replica.LastCommandIndex()
+			slow.Store(leader)
+			done := leader.acquireAsync(timeoutCtx(time.Minute), lockCommand(h.name, h.name, time.Hour, 1), 0)
+			tc.eventually(9*time.Second, "the follower applies the entry", func() bool {
+				return follower.runningNode().replica.LastCommandIndex() > before
+			})
+			_, info, err := h.runningNode().Query(timeoutCtx(time.Minute), leaderQuery, locks.Linearizable)
+			if err != nil || info.Index <= before {
+				t.Errorf("%s read index %d (%v), want more than %d", h.name, info.Index, err, before)
+			}
+			<-done
+		}
+	})
+}
 
 // Local reads report their staleness and never go backward on one node, even across a restart (P11).
 func TestLocalRead_ReportsStalenessAndIsMonotonic(t *testing.T) {

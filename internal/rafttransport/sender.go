@@ -64,9 +64,12 @@ func (s *rpcSender) raftView() RaftView {
 // function.
 func (s *rpcSender) OnAppendSuccess(f AppendSuccessFunc) { s.onAppendSuccess.Store(&f) }
 
-// LastAppendSeq returns the sequence number of the last AppendEntries request that this node sent. A request with a
-// higher number is guaranteed to have been sent after the call to LastAppendSeq.
+// LastAppendSeq returns the last sequence number that an AppendEntries request or NextAppendSeq has taken.
 func (s *rpcSender) LastAppendSeq() uint64 { return s.lastAppendSeq.Load() }
+
+// NextAppendSeq takes a sequence number that no AppendEntries request will have. Requests with a higher number are sent
+// after the call.
+func (s *rpcSender) NextAppendSeq() uint64 { return s.lastAppendSeq.Add(1) }
 
 // RPCHeader returns the header of this node's requests.
 func (s *rpcSender) RPCHeader() raft.RPCHeader {

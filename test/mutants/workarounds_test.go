@@ -17,8 +17,8 @@ var workaroundMutants = []mutant{
 		Workaround: "Leader verification",
 		Name:       "earlier responses confirm the leadership",
 		File:       "raftnode/internal/replica/verify_leader.go",
-		Old:        "ackedSeq[s.ID] > after",
-		New:        "ackedSeq[s.ID] > 0*after",
+		Old:        "v.ackedSeqByPeer[id] >= seq",
+		New:        "v.ackedSeqByPeer[id] >= seq-1",
 		Package:    "./raftnode/internal/replica",
 		Tests:      []string{"TestVerifyLeader_StaleOrNonVoterAcks_DoNotCount"},
 	},
@@ -27,10 +27,10 @@ var workaroundMutants = []mutant{
 		Name:       "non-voters confirm the leadership",
 		File:       "raftnode/internal/replica/verify_leader.go",
 		Old:        "\t\tif s.Suffrage != raft.Voter {\n\t\t\tcontinue\n\t\t}\n",
-		New: "\t\tif s.Suffrage != raft.Voter {\n\t\t\tif ackedSeq[s.ID] > after {\n\t\t\t\tackCount++\n" +
+		New: "\t\tif s.Suffrage != raft.Voter {\n\t\t\tif confirmed(s.ID) {\n\t\t\t\tackCount++\n" +
 			"\t\t\t}\n\t\t\tcontinue\n\t\t}\n",
 		Package: "./raftnode/internal/replica",
-		Tests:   []string{"TestHasQuorumAcks_CountsOnlyVoters"},
+		Tests:   []string{"TestIsQuorum_CountsOnlyVoters"},
 	},
 	{
 		Workaround: "Votes by term and log",

@@ -58,7 +58,9 @@ func (c *Conn) readLoop() {
 			c.close(err)
 			return
 		}
-		if done := c.removePending(id); done != nil {
+		if kind == frameTermProbe {
+			c.writer.send(0, frameTerm, c.appendCurrentTerm(nil))
+		} else if done := c.removePending(id); done != nil {
 			done(payload, errorFromFrame(kind, payload))
 		}
 	}
@@ -164,7 +166,9 @@ func (c *Conn) Propose(p *replica.Proposal) error {
 
 // Query sends a query to the leader and returns the result. Errors from the round trip wrap replica.ErrNotApplied.
 func (c *Conn) Query(ctx context.Context, q lease.Query) (a lease.QueryResult, err error) {
-	payload, err := c.roundTrip(ctx, frameQuery, prependCaller(budget.CallerFrom(ctx), lease.AppendMessage(nil, &q)))
+	request := c.appendCurrentTerm(make([]byte, 0, 128))
+	request = append(request, prependCaller(budget.CallerFrom(ctx), nil)...)
+	payload, err := c.roundTrip(ctx, frameQuery, lease.AppendMessage(request, &q))
 	if err != nil {
 		return a, fmt.Errorf("%w: %w", replica.ErrNotApplied, err)
 	}

@@ -40,13 +40,14 @@ const (
 // with errUnknownRequest, and treats an unknown response kind as an unknown outcome.
 const (
 	frameCommand            byte = 1 // a caller and a lease.Command; the response is a lease.Result
-	frameQuery              byte = 2 // a caller and a lease.Query; the response is a linearizable lease.QueryResult
+	frameQuery              byte = 2 // the sender's term, a caller and a lease.Query; the response is a lease.QueryResult
 	frameWatch              byte = 3 // a replica.Watch as JSON; the response is sent when it is outdated
 	frameUnwatch            byte = 4 // cancels the watch with this request ID; has no response
 	framePing               byte = 5 // a ping as JSON; the response is a pong
 	frameAwaitClusterUpdate byte = 6 // long poll; the response is sent when the cluster view or a connection changes
 	frameRemoveMember       byte = 7 // a member ID; the response is sent once the member is removed
 	frameEcho               byte = 8 // arbitrary bytes, which the response repeats
+	frameTerm               byte = 9 // the sender's term, after each frameTermProbe; has no response
 
 	frameOK             byte = 128 // success; the payload depends on the request
 	frameNotApplied     byte = 129 // not applied; the payload is the reason
@@ -55,6 +56,7 @@ const (
 	frameNotLeader      byte = 132 // not applied: this node is not the leader
 	frameNoQuorum       byte = 133 // not applied: no quorum responded
 	frameTooLarge       byte = 134 // the response exceeds maxFrameSize; a command was still applied
+	frameTermProbe      byte = 135 // not a response: the leader asks for a frameTerm
 )
 
 // prependCaller returns the payload of a command or query: the length of the caller in one byte, the caller, and the
@@ -190,7 +192,12 @@ func (w *frameWriter) notifyAfterYield() {
 // sendResult queues a low-priority result without blocking. f.dequeued is called when the result is about to be written,
 // or when the connection has failed. The caller must limit the memory of the results until then.
 func (w *frameWriter) sendResult(c budget.Caller, f resultFrame) {
-	defer w.notifyAfterYield()
+	w.queueResult(c, f)
+	w.notifyAfterYield()
+}
+
+// queueResult is like sendResult, but leaves it to the caller to signal dataQueued.
+func (w *frameWriter) queueResult(c budget.Caller, f resultFrame) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.err != nil {

@@ -13,6 +13,6 @@ func TestMessages_Format_IsUnchanged(t *testing.T) {
 		"command": frameCommand, "query": frameQuery, "watch": frameWatch, "unwatch": frameUnwatch, "ping": framePing,
 		"news": frameAwaitClusterUpdate, "remove": frameRemoveMember, "echo": frameEcho, "answer": frameOK, "not applied": frameNotApplied,
 		"outcome unknown": frameOutcomeUnknown, "full": frameOverloaded, "not leader": frameNotLeader,
-		"no quorum": frameNoQuorum, "too large": frameTooLarge,
+		"no quorum": frameNoQuorum, "too large": frameTooLarge, "term": frameTerm, "term probe": frameTermProbe,
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hashicorp/raft"
 	"github.com/sidelock/sidelock/internal/budget"
 	"github.com/sidelock/sidelock/internal/peer"
 	"github.com/sidelock/sidelock/lease"
@@ -56,6 +57,7 @@ type serverConn struct {
 	*Server
 	hello             peer.Hello
 	writer            *frameWriter
+	prober            termProber
 	ctx               context.Context
 	asyncRequestCount atomic.Int64 // number of requests running in their own goroutine
 	wg                sync.WaitGroup
@@ -77,9 +79,11 @@ func (s *Server) Serve(ctx context.Context, conn net.Conn, h peer.Hello) {
 		ctx:     ctx,
 		watches: map[uint64]*replica.Watcher{},
 	}
+	c.prober.writer = c.writer
 	c.wg.Go(c.writer.run)
 	c.writer.closeWithError(c.readLoop(bufio.NewReaderSize(idleTimeoutConn{conn}, readBufferSize)))
 	cancel()
+	s.Replica.TermProbers.Remove(raft.ServerID(h.NodeID), &c.prober)
 	for _, w := range c.watches {
 		s.Replica.Watchers.Remove(w)
 	}
@@ -123,7 +127,11 @@ func (c *serverConn) dispatch(id uint64, kind byte, payload []byte) {
 		})
 	case frameEcho:
 		c.respond(id, payload, nil)
+	case frameTerm:
+		c.prober.handleResponse(payload)
 	case framePing:
+		// Until its first ping, a connection may be testing a route, and expects only the echo.
+		c.Replica.TermProbers.Set(raft.ServerID(c.hello.NodeID), &c.prober)
 		resp, err := c.handlePing(payload)
 		c.respond(id, resp, err)
 	default:
@@ -203,6 +211,9 @@ func (c *serverConn) queueProposal(p *replica.Proposal, opts replica.QueueOption
 // just been elected and is not ready to serve yet, awaitLeaderTerm waits for up to leaderReadyTimeout. That is
 // usually faster than rejecting the request and letting the caller retry after a backoff.
 func (c *serverConn) awaitLeaderTerm() *replica.LeaderTerm {
+	if l := c.Replica.ActiveLeaderTerm(); l != nil {
+		return l
+	}
 	ctx, cancel := context.WithTimeout(c.ctx, leaderReadyTimeout)
 	defer cancel()
 	for {
@@ -217,9 +228,11 @@ func (c *serverConn) awaitLeaderTerm() *replica.LeaderTerm {
 	}
 }
 
-// handleQuery serves a forwarded query in its own goroutine. The query is charged to its caller until its result is
-// written, even if the other node has stopped waiting for it.
+// handleQuery serves a forwarded query, in its own goroutine if it has to wait or is large. The query is charged to its
+// caller until its result is written, even if the other node has stopped waiting for it.
 func (c *serverConn) handleQuery(id uint64, payload []byte) {
+	term, payload := cutTerm(payload)
+	from := replica.ReadSender{ID: raft.ServerID(c.hello.NodeID), Term: term}
 	caller, payload := cutCaller(payload)
 	var q lease.Query
 	if lease.DecodeMessage(payload, &q) != nil {
@@ -231,8 +244,15 @@ func (c *serverConn) handleQuery(id uint64, payload []byte) {
 		c.respond(id, nil, replica.ErrQueueFull)
 		return
 	}
+	if l := c.Replica.ActiveLeaderTerm(); l != nil {
+		if result, ok := l.TryQuery(q, from); ok {
+			c.writer.queueResult(caller, newQueryResultFrame(id, &result, slot.Release))
+			c.writer.dataQueued.Notify() // the read loop must not yield, because the next frame may be a renewal
+			return
+		}
+	}
 	c.wg.Go(func() {
-		result, memory, err := c.evaluateQuery(caller, q)
+		result, memory, err := c.evaluateQuery(caller, q, from)
 		release := func() {
 			memory.Release()
 			slot.Release()
@@ -242,20 +262,23 @@ func (c *serverConn) handleQuery(id uint64, payload []byte) {
 			c.respond(id, nil, err)
 			return
 		}
-		encoded := lease.AppendMessage(make([]byte, 0, result.Size()), &result)
-		c.writer.sendResult(caller, resultFrame{id: id, payload: encoded, dequeued: release})
+		c.writer.sendResult(caller, newQueryResultFrame(id, &result, release))
 	})
+}
+
+func newQueryResultFrame(id uint64, result *lease.QueryResult, dequeued func()) resultFrame {
+	return resultFrame{id: id, payload: lease.AppendMessage(make([]byte, 0, result.Size()), result), dequeued: dequeued}
 }
 
 // evaluateQuery returns the result of a linearizable query. Unless the result is small, it first waits for memory, which
 // must be released even after an error.
-func (c *serverConn) evaluateQuery(caller budget.Caller, q lease.Query) (
+func (c *serverConn) evaluateQuery(caller budget.Caller, q lease.Query, from replica.ReadSender) (
 	result lease.QueryResult, memory *budget.Reservation, err error) {
 	l := c.awaitLeaderTerm()
 	if l == nil {
 		return result, nil, replica.ErrNotLeader
 	}
-	read, err := l.VerifyRead(c.ctx)
+	read, err := l.VerifyRead(c.ctx, q.Type, from)
 	if err != nil {
 		return result, nil, err
 	}

@@ -67,5 +67,5 @@ func (l *LeaderTerm) AwaitLogSync(ctx context.Context) (stalled bool, err error)
 // within timeout, a request that was sent after VerifyQuorum was called. servers may be a proposed configuration
 // rather than the current one.
 func (l *LeaderTerm) VerifyQuorum(servers []raft.Server, timeout time.Duration) bool {
-	return l.verifier.awaitQuorum(func() []raft.Server { return servers }, timeout) == nil
+	return l.replicationVerifier.awaitQuorum(func() []raft.Server { return servers }, timeout) == nil
 }

@@ -26,6 +26,7 @@ type fsm struct {
 	runningQueries *budget.Budget // see QueryUnlessDone
 
 	lastCommandIndex atomic.Uint64 // index of the last command applied
+	commandApplied   Broadcast     // notified after lastCommandIndex has advanced
 	nextDeadlineTime atomic.Int64  // the earliest pending deadline, in cluster time; 0 if there is none
 	nextCleanupTime  atomic.Int64  // when retained data next expires, in cluster time; 0 if there is none
 	lastApplyTime    atomic.Int64  // how long the last entry took to apply
@@ -133,6 +134,7 @@ func (f *fsm) Apply(l *raft.Log) any {
 	}
 	f.lastApplyTime.Store(int64(time.Since(start)))
 	f.mu.Unlock()
+	f.commandApplied.NotifyAll()
 	now := f.bootClock()
 	f.lag.recordEntry(f.lag.entryAge(entry.Now, f.leaderTime()), now)
 	f.observer.OnApply(events, now)

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"github.com/sidelock/sidelock/internal/budget"
 	"github.com/sidelock/sidelock/lease"
 )
 
@@ -28,8 +27,10 @@ type LeaderTerm struct {
 	recorder Recorder
 	log      *slog.Logger
 
+	readVerifier        *leaderVerifier
+	replicationVerifier *leaderVerifier // sends no term probes, so it also shows that AppendEntries reach a quorum
+
 	queue            *Queue
-	verifier         *leaderVerifier
 	leaderClock      *leaderClock
 	lastProposedTime lease.ClusterTime // cluster time of the last proposed entry
 	entryApplied     Notifier          // signaled when an entry of this term has been applied
@@ -45,6 +46,7 @@ type LeaderTerm struct {
 
 func newLeaderTerm(r *Replica, inst *Instance, term uint64) *LeaderTerm {
 	termCtx, cancelTerm := context.WithCancel(context.Background())
+	timeout := r.peerMux.WithRTTAllowance(verifyLeaderTimeout)
 	return &LeaderTerm{
 		Term:           term,
 		Instance:       inst,
@@ -54,13 +56,15 @@ func newLeaderTerm(r *Replica, inst *Instance, term uint64) *LeaderTerm {
 		recorder:       r.cfg.Recorder,
 		log:            r.cfg.Log,
 		queue:          NewQueue(),
-		verifier:       newLeaderVerifier(inst, r.cfg.ID, term, r.peerMux.WithRTTAllowance(verifyLeaderTimeout)),
 		entryApplied:   NewNotifier(),
 		inFlightSem:    make(chan struct{}, maxEntriesInFlight),
 		termCtx:        termCtx,
 		cancelTerm:     cancelTerm,
 		stopped:        make(chan struct{}),
 		raftShutdownCh: inst.shutdownCh,
+
+		readVerifier:        newLeaderVerifier(inst, &r.TermProbers, r.cfg.ID, term, timeout),
+		replicationVerifier: newLeaderVerifier(inst, new(TermProbers), r.cfg.ID, term, timeout),
 	}
 }
 
@@ -175,40 +179,6 @@ func (l *LeaderTerm) RaiseFeatureLevel(ctx context.Context, to lease.FeatureLeve
 // IsCurrent reports whether this node is still the leader of l.Term.
 func (l *LeaderTerm) IsCurrent() bool {
 	return l.raft.State() == raft.Leader && l.raft.CurrentTerm() == l.Term
-}
-
-// Query executes a linearizable query, after a quorum of voters has confirmed this node's leadership. The error is
-// ErrNoQuorum, ErrNotLeader or ctx.Err().
-//
-// The remaining time of each lease in the result is measured from when Query was called, not from when it returns.
-// A caller that counts from the time of its request therefore never overestimates a lease.
-func (l *LeaderTerm) Query(ctx context.Context, q lease.Query) (lease.QueryResult, error) {
-	read, err := l.VerifyRead(ctx)
-	if err != nil {
-		return lease.QueryResult{}, err
-	}
-	return read.Query(budget.CallerFrom(ctx), q)
-}
-
-// VerifiedRead is a read for which a quorum has confirmed this node's leadership.
-type VerifiedRead struct {
-	term      *LeaderTerm
-	arrivedAt lease.ClusterTime
-}
-
-// VerifyRead is the first half of [LeaderTerm.Query], for a request that may have to evaluate its query twice.
-func (l *LeaderTerm) VerifyRead(ctx context.Context) (VerifiedRead, error) {
-	read := VerifiedRead{term: l, arrivedAt: l.leaderClock.peek()}
-	return read, l.verifier.verify(ctx)
-}
-
-// Query evaluates a query that arrived before the call to VerifyRead. The only error is ErrNotLeader.
-func (r VerifiedRead) Query(caller budget.Caller, q lease.Query) (lease.QueryResult, error) {
-	a, ok := r.term.fsm.QueryUnlessDone(r.term.raftShutdownCh, caller, q, r.arrivedAt)
-	if !ok {
-		return a, ErrNotLeader
-	}
-	return a, nil
 }
 
 // advanceClusterTime advances cluster time and returns it. It also records the time for the transport, which sends it

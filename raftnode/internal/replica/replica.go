@@ -62,6 +62,8 @@ type Hooks interface {
 // other; all other methods are safe for concurrent use.
 type Replica struct {
 	*fsm
+	TermProbers TermProbers
+
 	cfg     Config
 	raftLog hclog.Logger
 	peerMux *peer.Mux // the peer port
@@ -218,7 +220,8 @@ func (r *Replica) recordAck(peer raft.ServerID, term, number uint64, sent time.D
 	r.contacts.record(peer, sent)
 	l := r.activeTerm.Load()
 	if l != nil {
-		l.verifier.recordAck(peer, term, number)
+		l.readVerifier.recordAck(peer, term, number)
+		l.replicationVerifier.recordAck(peer, term, number)
 	}
 	if _, slow := r.slowLogWrite(); slow || l == nil { // the response may allow a handover, or restore the quorum
 		r.raftStateChanged.Notify()

@@ -77,7 +77,7 @@ func TestVerifyLeader_RaftShutDown_LeaksNoGoroutine(t *testing.T) {
 		m := &Instance{Raft: r, shutdownCh: make(chan struct{})}
 		var verifiers []*leaderVerifier
 		for range 20 {
-			verifiers = append(verifiers, newLeaderVerifier(m, "n", 1, verifyLeaderTimeout))
+			verifiers = append(verifiers, newLeaderVerifier(m, new(TermProbers), "n", 1, verifyLeaderTimeout))
 			verifiers[len(verifiers)-1].triggerHeartbeats()
 		}
 		close(m.shutdownCh)

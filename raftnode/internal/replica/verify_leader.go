@@ -13,13 +13,14 @@ import (
 // read requires (ReadIndex, Raft thesis section 6.4).
 //
 // raft's own VerifyLeader is not safe for this, because it also counts non-voters, and responses to requests that
-// were sent before the read arrived. leaderVerifier counts only the responses of voters to AppendEntries requests
-// that were sent afterward. This is the "Leader verification" workaround.
+// were sent before the read arrived. leaderVerifier counts only the responses of voters to term probes and
+// AppendEntries requests that were sent afterward. This is the "Leader verification" workaround; see docs/adr/0006.
 //
 // Concurrent reads are verified together in a batch. A read that arrives while a batch is being verified waits for
 // the next one.
 type leaderVerifier struct {
 	sender  heartbeatSender
+	probers *TermProbers
 	self    raft.ServerID
 	term    uint64
 	timeout time.Duration // per batch
@@ -35,7 +36,7 @@ type leaderVerifier struct {
 // heartbeatSender is the subset of [Instance] that a leaderVerifier uses.
 type heartbeatSender interface {
 	servers() []raft.Server // of the latest configuration
-	LastSentSeq() uint64    // sequence number of the last AppendEntries request
+	nextSeq() uint64        // takes a number from the sequence of AppendEntries requests
 	isLeaderInTerm(term uint64) bool
 	sendHeartbeats() // blocks until raft responds
 	Done() <-chan struct{}
@@ -47,8 +48,7 @@ func (inst *Instance) servers() []raft.Server {
 	return inst.Raft.GetConfiguration().Configuration().Servers
 }
 
-// LastSentSeq returns the number of AppendEntries requests that this instance has sent.
-func (inst *Instance) LastSentSeq() uint64 { return inst.Transport.LastAppendSeq() }
+func (inst *Instance) nextSeq() uint64 { return inst.Transport.NextAppendSeq() }
 
 // isLeaderInTerm reports whether raft considers this node the leader of term. On its own, that proves leadership only
 // if this node is the only voter. With more voters, a quorum must also acknowledge the term after the read has arrived,
@@ -63,6 +63,22 @@ func (inst *Instance) sendHeartbeats() {
 	_ = failOnShutdown(inst.Raft.VerifyLeader(), inst.shutdownCh).Error()
 }
 
+// TermProber asks another node for its current Raft term, which costs less than a heartbeat.
+type TermProber interface {
+	// ProbeTerm does not block. It calls done with the term that the node had at some moment after the call, unless the
+	// connection fails or a later call replaces this one. done must not block.
+	ProbeTerm(done func(term uint64))
+}
+
+// TermProbers holds a TermProber for each connected node. The zero value is empty. It is safe for concurrent use.
+type TermProbers struct{ byNode sync.Map }
+
+// Set makes p the prober for a node.
+func (t *TermProbers) Set(id raft.ServerID, p TermProber) { t.byNode.Store(id, p) }
+
+// Remove removes p, unless another prober has replaced it.
+func (t *TermProbers) Remove(id raft.ServerID, p TermProber) { t.byNode.CompareAndDelete(id, p) }
+
 // readBatch is a set of linearizable reads that share one verification of leadership.
 type readBatch struct {
 	done chan struct{}
@@ -74,9 +90,11 @@ const (
 	verifyRetryInterval = 20 * time.Millisecond
 )
 
-func newLeaderVerifier(m heartbeatSender, self raft.ServerID, term uint64, timeout time.Duration) *leaderVerifier {
+func newLeaderVerifier(m heartbeatSender, probers *TermProbers, self raft.ServerID, term uint64,
+	timeout time.Duration) *leaderVerifier {
 	return &leaderVerifier{
 		sender:         m,
+		probers:        probers,
 		self:           self,
 		term:           term,
 		timeout:        timeout,
@@ -85,7 +103,7 @@ func newLeaderVerifier(m heartbeatSender, self raft.ServerID, term uint64, timeo
 	}
 }
 
-// recordAck records that peer responded successfully to the AppendEntries request with the given sequence number.
+// recordAck records that peer was in the given term when it received the request with the given sequence number.
 func (v *leaderVerifier) recordAck(peer raft.ServerID, term, number uint64) {
 	if term != v.term {
 		return
@@ -96,9 +114,14 @@ func (v *leaderVerifier) recordAck(peer raft.ServerID, term, number uint64) {
 	v.ackReceived.Notify()
 }
 
+// isConfirmedBy reports whether the sender of a read is all the confirmation that this read needs.
+func (v *leaderVerifier) isConfirmedBy(from ReadSender) bool {
+	confirmed := func(id raft.ServerID) bool { return id == from.ID && from.Term == v.term }
+	return isQuorum(v.sender.servers(), v.self, confirmed) && v.sender.isLeaderInTerm(v.term)
+}
+
 // verify waits until a quorum of voters has confirmed this node's leadership, and then returns nil. Only a verification
-// that starts after the call counts. On success, this node has applied every write that was acknowledged before the
-// call.
+// that starts after the call counts.
 func (v *leaderVerifier) verify(ctx context.Context) error {
 	v.mu.Lock()
 	if v.pendingBatch == nil {
@@ -137,23 +160,26 @@ func (v *leaderVerifier) runBatches() {
 
 // awaitQuorum returns nil once a quorum of voters has acknowledged a request sent after the call.
 func (v *leaderVerifier) awaitQuorum(servers func() []raft.Server, timeout time.Duration) error {
-	after := v.sender.LastSentSeq()
+	seq := v.sender.nextSeq()
 	deadline := time.NewTimer(timeout)
 	defer deadline.Stop()
 	hasQuorum := func() bool {
 		current := servers()
 		v.mu.Lock()
 		defer v.mu.Unlock()
-		return hasQuorumAcks(current, v.self, v.ackedSeqByPeer, after)
+		return isQuorum(current, v.self, func(id raft.ServerID) bool { return v.ackedSeqByPeer[id] >= seq })
 	}
-	for {
+	for first := true; ; first = false {
+		confirmed := hasQuorum()
 		if !v.sender.isLeaderInTerm(v.term) {
 			return ErrNotLeader
 		}
-		if hasQuorum() {
+		if confirmed {
 			return nil
 		}
-		v.triggerHeartbeats()
+		if !first || !v.probeTerms(servers(), seq) { // a probe can be stuck behind large results
+			v.triggerHeartbeats()
+		}
 		retry := time.NewTimer(verifyRetryInterval)
 		inTime := v.awaitAcks(hasQuorum, retry.C, deadline.C)
 		retry.Stop()
@@ -161,6 +187,17 @@ func (v *leaderVerifier) awaitQuorum(servers func() []raft.Server, timeout time.
 			return ErrNoQuorum
 		}
 	}
+}
+
+// probeTerms asks the connected voters for their terms, and reports whether they and this node are a quorum.
+func (v *leaderVerifier) probeTerms(servers []raft.Server, seq uint64) bool {
+	return isQuorum(servers, v.self, func(id raft.ServerID) bool {
+		p, connected := v.probers.byNode.Load(id)
+		if connected {
+			p.(TermProber).ProbeTerm(func(term uint64) { v.recordAck(id, term, seq) })
+		}
+		return connected
+	})
 }
 
 // triggerHeartbeats makes raft send heartbeats, without waiting for them. Only one request is pending at a time,
@@ -195,16 +232,16 @@ func (v *leaderVerifier) awaitAcks(hasQuorum func() bool, retry, deadline <-chan
 	}
 }
 
-// hasQuorumAcks reports whether a quorum of voters has acknowledged a request that was sent later than the one with the
-// given sequence number. If this node is a voter, it counts toward the quorum.
-func hasQuorumAcks(servers []raft.Server, self raft.ServerID, ackedSeq map[raft.ServerID]uint64, after uint64) bool {
+// isQuorum reports whether the leader and the nodes that have confirmed it are a quorum of the voters in servers. It calls
+// confirmed once for each voter other than self.
+func isQuorum(servers []raft.Server, self raft.ServerID, confirmed func(raft.ServerID) bool) bool {
 	voters, ackCount := 0, 0
 	for _, s := range servers {
 		if s.Suffrage != raft.Voter {
 			continue
 		}
 		voters++
-		if s.ID == self || ackedSeq[s.ID] > after {
+		if s.ID == self || confirmed(s.ID) {
 			ackCount++
 		}
 	}

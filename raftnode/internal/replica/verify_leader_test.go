@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -13,23 +14,27 @@ import (
 // fakeHeartbeatSender is the leader of a cluster with the voters self, b and c, and one non-voter. The test supplies
 // the peers' acknowledgments.
 type fakeHeartbeatSender struct {
-	sent atomic.Uint64
-	down chan struct{}
+	sent       atomic.Uint64
+	heartbeats atomic.Int64
+	down       chan struct{}
 }
 
 func (f *fakeHeartbeatSender) servers() []raft.Server {
 	return []raft.Server{{ID: "self"}, {ID: "b"}, {ID: "c"}, {ID: "non-voter", Suffrage: raft.Nonvoter}}
 }
-func (f *fakeHeartbeatSender) LastSentSeq() uint64             { return f.sent.Load() }
+func (f *fakeHeartbeatSender) nextSeq() uint64                 { return f.sent.Add(1) }
 func (f *fakeHeartbeatSender) isLeaderInTerm(term uint64) bool { return term == 7 }
-func (f *fakeHeartbeatSender) sendHeartbeats()                 { f.sent.Add(1) }
-func (f *fakeHeartbeatSender) Done() <-chan struct{}           { return f.down }
+func (f *fakeHeartbeatSender) sendHeartbeats() {
+	f.sent.Add(1)
+	f.heartbeats.Add(1)
+}
+func (f *fakeHeartbeatSender) Done() <-chan struct{} { return f.down }
 
 func TestVerifyLeader_StaleOrNonVoterAcks_DoNotCount(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fakeHeartbeatSender{down: make(chan struct{})}
 		f.sent.Store(100)
-		c := newLeaderVerifier(f, "self", 7, verifyLeaderTimeout)
+		c := newLeaderVerifier(f, new(TermProbers), "self", 7, verifyLeaderTimeout)
 		startVerify := func() chan error {
 			done := make(chan error, 1)
 			go func() { done <- c.verify(context.Background()) }()
@@ -70,7 +75,7 @@ func TestVerifyLeader_StaleOrNonVoterAcks_DoNotCount(t *testing.T) {
 	})
 }
 
-func TestHasQuorumAcks_CountsOnlyVoters(t *testing.T) {
+func TestIsQuorum_CountsOnlyVoters(t *testing.T) {
 	servers := []raft.Server{{ID: "a"}, {ID: "b"}, {ID: "c"}, {ID: "x", Suffrage: raft.Nonvoter},
 		{ID: "y", Suffrage: raft.Nonvoter},
 		{ID: "z", Suffrage: raft.Nonvoter}}
@@ -86,7 +91,7 @@ func TestHasQuorumAcks_CountsOnlyVoters(t *testing.T) {
 		{"x", map[raft.ServerID]uint64{"b": 8, "y": 8}, false},
 		{"x", map[raft.ServerID]uint64{"b": 8, "c": 8}, true},
 	} {
-		if got := hasQuorumAcks(servers, c.self, c.acks, 7); got != c.want {
+		if got := isQuorum(servers, c.self, func(id raft.ServerID) bool { return c.acks[id] > 7 }); got != c.want {
 			t.Errorf("self %s, acks %v: got %v, want %v", c.self, c.acks, got, c.want)
 		}
 	}
@@ -95,7 +100,7 @@ func TestHasQuorumAcks_CountsOnlyVoters(t *testing.T) {
 func TestAwaitAcks_RaftShutDown_Returns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &fakeHeartbeatSender{down: make(chan struct{})}
-		c := newLeaderVerifier(m, "a", 7, verifyLeaderTimeout)
+		c := newLeaderVerifier(m, new(TermProbers), "a", 7, verifyLeaderTimeout)
 		start := time.Now()
 		time.AfterFunc(time.Millisecond, func() { close(m.down) })
 		c.awaitAcks(func() bool { return false }, time.After(verifyRetryInterval), time.After(verifyLeaderTimeout))
@@ -119,7 +124,7 @@ func (s *slowHeartbeatSender) sendHeartbeats() {
 func TestTriggerHeartbeats_DuringEarlierCall_SendsOnceMore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		sender := &slowHeartbeatSender{resume: make(chan struct{})}
-		v := newLeaderVerifier(sender, "self", 7, verifyLeaderTimeout)
+		v := newLeaderVerifier(sender, new(TermProbers), "self", 7, verifyLeaderTimeout)
 		for range 5 {
 			v.triggerHeartbeats()
 			synctest.Wait()
@@ -128,6 +133,55 @@ func TestTriggerHeartbeats_DuringEarlierCall_SendsOnceMore(t *testing.T) {
 		synctest.Wait()
 		if got := sender.sent.Load(); got != 2 {
 			t.Errorf("sent %d rounds of heartbeats, want 2", got)
+		}
+	})
+}
+
+func TestVerifyLeader_Sender_ConfirmsOnlyAsVoterInSameTerm(t *testing.T) {
+	for _, c := range []struct {
+		what string
+		self raft.ServerID
+		term uint64
+		from ReadSender
+		want bool
+	}{
+		{"a voter", "self", 7, ReadSender{"b", 7}, true},
+		{"a voter that has voted in a later term", "self", 7, ReadSender{"b", 8}, false},
+		{"a voter that has not started Raft", "self", 7, ReadSender{"b", 0}, false},
+		{"a demoted voter", "self", 7, ReadSender{"non-voter", 7}, false},
+		{"a removed voter", "self", 7, ReadSender{"unknown", 7}, false},
+		{"the leader itself", "self", 7, ReadSender{"self", 7}, false},
+		{"a voter, to a demoted leader", "non-voter", 7, ReadSender{"b", 7}, false},
+		{"a voter, to a leader that has stepped down", "self", 6, ReadSender{"b", 6}, false},
+	} {
+		v := newLeaderVerifier(new(fakeHeartbeatSender), new(TermProbers), c.self, c.term, verifyLeaderTimeout)
+		if got := v.isConfirmedBy(c.from); got != c.want {
+			t.Errorf("%s: confirmed = %v, want %v", c.what, got, c.want)
+		}
+	}
+}
+
+type fakeTermProber chan func(uint64)
+
+func (p fakeTermProber) ProbeTerm(done func(uint64)) { p <- done }
+
+func TestVerifyLeader_TermProbe_ConfirmsOnlyItsRoundAndTerm(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		sender, probers, probes := new(fakeHeartbeatSender), new(TermProbers), make(fakeTermProber, 4)
+		probers.Set("b", probes)
+		probers.Set("c", probes)
+		v := newLeaderVerifier(sender, probers, "self", 7, verifyLeaderTimeout)
+		go func() { (<-probes)(7) }()
+		if err := v.verify(t.Context()); err != nil || sender.heartbeats.Load() != 0 {
+			t.Errorf("got %v after %d heartbeats, want success without any", err, sender.heartbeats.Load())
+		}
+		go func() {
+			earlier, current := <-probes, <-probes
+			earlier(7)
+			current(8)
+		}()
+		if err := v.verify(t.Context()); !errors.Is(err, ErrNoQuorum) || sender.heartbeats.Load() == 0 {
+			t.Errorf("got %v after %d heartbeats, want ErrNoQuorum after some", err, sender.heartbeats.Load())
 		}
 	})
 }
