@@ -89,6 +89,7 @@ const maxTryQueryBytes = 2 << 10
 // TryQuery executes a linearizable query for one small resource if that requires no waiting. Otherwise it returns false,
 // and the caller should use VerifyRead.
 func (l *LeaderTerm) TryQuery(q lease.Query, from ReadSender) (result lease.QueryResult, ok bool) {
+	arrivedAt := l.leaderClock.peek()
 	if q.Type != lease.QueryResource || !l.hasApplied(l.Instance.CommitIndex()) || !l.fsm.mu.TryRLock() {
 		return result, false
 	}
@@ -97,6 +98,6 @@ func (l *LeaderTerm) TryQuery(q lease.Query, from ReadSender) (result lease.Quer
 		return result, false
 	}
 	q.MaxBytes = min(cmp.Or(q.MaxBytes, maxTryQueryBytes), maxTryQueryBytes)
-	result = l.fsm.state.QueryAt(q, l.leaderClock.peek())
+	result = l.fsm.state.QueryAt(q, arrivedAt)
 	return result, !result.TooLarge
 }
