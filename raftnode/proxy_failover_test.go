@@ -103,3 +103,15 @@ func TestStatus_NoLeader_ProbesDetermineHealth(t *testing.T) {
 		}
 	}, withThreeVoters(1))
 }
+
+func TestProxy_LeaderKilled_GrantsSoonAfterElection(t *testing.T) {
+	runClusterWithProxies(t, func(tc *testCluster, proxy, _ *testHost) {
+		voters := tc.followersByPrecedence()
+		tc.net.Delay(voters[0].name, voters[1].name, 3*time.Millisecond) // the election outlasts the first probe
+		tc.sleep(2500 * time.Millisecond)
+		tc.leader().kill()
+		if took := tc.timeToGrant(proxy); took > 50*time.Millisecond {
+			tc.t.Errorf("granted after %v, want at most 50ms", took)
+		}
+	}, func(tc *testCluster) { tc.timing = LANTiming })
+}

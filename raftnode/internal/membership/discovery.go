@@ -34,7 +34,7 @@ const (
 // discovery probes other nodes to find the Raft leader, members whose address has changed, and other clusters.
 //
 // It runs a round of probes once per DiscoveryInterval and after every failed dial. While no leader is known, the
-// interval is leaderlessDiscoveryInterval instead. Otherwise, members and recently joined nodes use
+// interval is given by searchBackoff instead. Otherwise, members and recently joined nodes use
 // fastDiscoveryInterval. Their frequent probes tell newly started nodes about this cluster before those nodes bootstrap
 // a second one (see package bootstrap). A large cluster probes less; see pacing.go.
 //
@@ -70,7 +70,7 @@ func (d *discovery) run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(leaderlessDiscoveryInterval):
+		case <-time.After(searchBackoff(d.Peers.View(), d.Replica.Instance() != nil, d.searchRound)):
 		}
 		if leaderless {
 			continue

@@ -17,6 +17,9 @@ import (
 // except when it starts.
 
 const (
+	// searchBackoffPerNode is each node's share of the first backoff in a small cluster, so that all proxies together
+	// probe at about the same rate whatever their number.
+	searchBackoffPerNode = 2 * time.Millisecond
 	// singleProbeRounds is the number of rounds at the start of a search in which a proxy asks only one member. The
 	// voters usually have a new leader by then, and any of them can name it.
 	singleProbeRounds = 2
@@ -56,6 +59,22 @@ func (d *discovery) awaitSearchTurn(ctx context.Context) {
 		// The proxy has restarted during an outage, perhaps along with hundreds of others.
 		wait(rand.N(min(time.Duration(d.searchRound)*10*time.Millisecond, maxViewlessSearchDelay)), nil)
 	}
+}
+
+// searchBackoff returns the minimum delay after a probe round. The rounds of a search count from 1, and round is 0 while
+// a leader is known. view is nil if this node does not know the size of its cluster.
+//
+// A proxy's first round usually comes just before the voters have replaced a crashed leader. In a small cluster, its
+// backoff therefore starts short and doubles up to leaderlessDiscoveryInterval. A member learns the leader from raft.
+func searchBackoff(view *clusterview.ClusterView, isMember bool, round int) time.Duration {
+	if round == 0 || isMember || view == nil || view.IsLarge() {
+		return leaderlessDiscoveryInterval
+	}
+	backoff := time.Duration(max(1, len(view.Nodes))) * searchBackoffPerNode
+	for ; round > 1 && backoff < leaderlessDiscoveryInterval; round-- {
+		backoff *= 2
+	}
+	return min(backoff, leaderlessDiscoveryInterval)
 }
 
 // searchDelays returns how long a proxy in a large cluster waits before a round of its search, counted from 1, and

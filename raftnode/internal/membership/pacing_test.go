@@ -3,6 +3,8 @@ package membership
 import (
 	"testing"
 	"time"
+
+	"github.com/sidelock/sidelock/raftnode/internal/clusterview"
 )
 
 func TestSearchDelays_BusyProxiesGoFirst(t *testing.T) {
@@ -19,6 +21,33 @@ func TestSearchDelays_BusyProxiesGoFirst(t *testing.T) {
 		busy, extra := searchDelays(window, tt.round, tt.random)
 		if busy.Milliseconds() != tt.busyMs || (busy+extra).Milliseconds() != tt.idleMs {
 			t.Errorf("%+v: got %v when busy and %v when idle", tt, busy, busy+extra)
+		}
+	}
+}
+
+func TestSearchBackoff_StartsShortOnlyOnProxyOfSmallCluster(t *testing.T) {
+	viewOf := func(nodes int) *clusterview.ClusterView {
+		return &clusterview.ClusterView{Nodes: make([]*clusterview.Node, nodes)}
+	}
+	rounds := []int{0, 1, 2, 3, 4, 5, 1 << 30}
+	constant := []int64{100, 100, 100, 100, 100, 100, 100}
+	for _, tt := range []struct {
+		name     string
+		view     *clusterview.ClusterView
+		isMember bool
+		wantMs   []int64
+	}{
+		{"4 nodes", viewOf(4), false, []int64{100, 8, 16, 32, 64, 100, 100}},
+		{"32 nodes", viewOf(32), false, []int64{100, 64, 100, 100, 100, 100, 100}},
+		{"40 nodes", viewOf(40), false, constant},
+		{"800 nodes", viewOf(800), false, constant},
+		{"unknown size", nil, false, constant},
+		{"member", viewOf(4), true, constant},
+	} {
+		for i, round := range rounds {
+			if got := searchBackoff(tt.view, tt.isMember, round); got.Milliseconds() != tt.wantMs[i] {
+				t.Errorf("%s, round %d: got %v, want %d ms", tt.name, round, got, tt.wantMs[i])
+			}
 		}
 	}
 }
