@@ -1,13 +1,16 @@
 package raftnode
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/hashicorp/raft"
 	"github.com/sidelock/sidelock/internal/store"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
@@ -91,11 +94,33 @@ var _ Clock = fakeClock{}
 func (fakeClock) Monotonic() time.Duration { return time.Since(replica.MinWallClock) }
 func (fakeClock) SinceBoot() time.Duration { return time.Since(replica.MinWallClock) }
 
-func TestBootstrapImmediately_AllPresent_BootstrapsQuickly(t *testing.T) {
-	runCluster(t, 3, func(*testCluster) {}, func(tc *testCluster) {
-		tc.bootstrapTimeout = 1500 * time.Millisecond
-		tc.configure = func(c *Config) { c.BootstrapImmediately = true }
-	})
+func TestBootstrapImmediately_AllPresent_ElectsBeforeHeartbeatTimeout(t *testing.T) {
+	for _, size := range []int{1, 3, 5} {
+		t.Run(fmt.Sprint(size, " voters"), func(t *testing.T) {
+			var warnings bytes.Buffer
+			logger := slog.New(slog.NewTextHandler(&warnings, &slog.HandlerOptions{Level: slog.LevelWarn}))
+			runCluster(t, size, func(tc *testCluster) {
+				tc.sleep(5 * time.Second)
+				if term := tc.leader().runningNode().replica.ActiveLeaderTerm().Term; term != 2 {
+					tc.t.Errorf("got %d elections, want 1", term-1)
+				}
+				if warnings.Len() > 0 {
+					tc.t.Errorf("got warnings:\n%s", &warnings)
+				}
+			}, func(tc *testCluster) {
+				tc.timing = WANTiming
+				tc.bootstrapTimeout = tc.timing.HeartbeatTimeout
+				tc.configure = func(c *Config) { c.BootstrapImmediately = true }
+				started := 0
+				tc.configureDeps = func(d *Deps) {
+					d.Logger = logger
+					if started++; started == 3 { // this voter starts Raft after the others
+						d.tuneRaft = func(*raft.Config) { time.Sleep(300 * time.Millisecond) }
+					}
+				}
+			})
+		})
+	}
 }
 
 // A development cluster cannot have replaced an earlier one. Any other new cluster may be running on unmounted disks.

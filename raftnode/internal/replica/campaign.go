@@ -2,13 +2,14 @@ package replica
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
 )
 
 // The backoff between campaign attempts doubles from the minimum to the maximum. Retries are needed because a busy
-// voter may be slow to notice that the leader is down.
+// voter may be slow to notice that the leader is down, and because the voters of a new cluster start one by one.
 const (
 	minCampaignBackoff = 2 * time.Millisecond
 	maxCampaignBackoff = 16 * time.Millisecond
@@ -19,7 +20,7 @@ const (
 const voterConnPrewarmInterval = time.Minute
 
 // maybeCampaign starts a Raft election early, instead of waiting for raft to start one, provided that this node would
-// win. It returns a channel that fires when the next attempt is due, or nil if no retry is needed. It acts in two
+// win. It returns a channel that fires when the next attempt is due, or nil if no retry is needed. It acts in three
 // cases.
 //
 // In the first case, the transport has found that the leader is down. On its own, raft would wait for one to three
@@ -29,6 +30,10 @@ const voterConnPrewarmInterval = time.Minute
 // Its log is the longest, so it votes for no other candidate. But hashicorp/raft does not let it campaign either,
 // so the cluster might never elect a leader. The Raft thesis (section 4.2.2) has such a server campaign until its
 // demotion is committed: it wins, commits the demotion and steps down. This is the "Pending demotion" workaround.
+//
+// In the third case, the cluster has just been bootstrapped, so there is no leader to wait for. Every voter must grant
+// the pre-vote, because the new leader would report a voter that is still starting as unreachable. If one of them has
+// failed, raft's own timeout starts the election.
 func (m *raftMonitor) maybeCampaign(now time.Time) <-chan time.Time {
 	_, leader := m.instance.Raft.LeaderWithID()
 	c, _ := m.instance.Configuration()
@@ -36,16 +41,19 @@ func (m *raftMonitor) maybeCampaign(now time.Time) <-chan time.Time {
 		m.leaderlessSince = now
 	}
 	var downLeader raft.ServerID
-	if m.instance.Transport.LeaderDown() && IsVoter(c, m.cfg.ID) {
+	votesNeeded := CountVoters(c)/2 + 1
+	switch {
+	case leader != "" && m.instance.Transport.LeaderDown() && IsVoter(c, m.cfg.ID):
 		downLeader = leader
-	} else {
+	case now.Sub(m.leaderlessSince) > 4*m.cfg.Timing.ElectionTimeout: // a demotion is pending
+	case m.instance.shouldStartFirstElection(c):
+		votesNeeded = CountVoters(c)
+	default:
 		m.campaignBackoff = minCampaignBackoff
-	}
-	if downLeader == "" && now.Sub(m.leaderlessSince) <= 4*m.cfg.Timing.ElectionTimeout {
 		return nil
 	}
 	m.leaderlessSince = now
-	if m.wouldWinElection(c, downLeader) && len(m.raftStateChanged) == 0 { // otherwise raft's state has changed meanwhile
+	if m.wouldWinElection(c, downLeader, votesNeeded) && len(m.raftStateChanged) == 0 { // otherwise raft's state has changed
 		m.instance.Transport.StartElection()
 		m.cfg.Log.Info("triggered an election", "lost_leader", m.hooks.NameOf(string(leader)))
 		return nil
@@ -55,13 +63,13 @@ func (m *raftMonitor) maybeCampaign(now time.Time) <-chan time.Time {
 	return retry
 }
 
-// wouldWinElection asks all voters except downLeader for a pre-vote. It reports whether a quorum grants it and no voter
-// rejects it. It gives up and returns false if raft's state changes in the meantime.
+// wouldWinElection asks all voters except downLeader for a pre-vote. It reports whether at least votesNeeded voters
+// grant it and none rejects it. It gives up and returns false if raft's state changes in the meantime.
 //
 // A voter rejects the pre-vote if it is still in contact with a leader, or if its own log is longer. Several voters
 // usually notice a leader's failure at the same time, so shouldYieldCampaignTo breaks the tie between equal logs and only
 // one of them campaigns.
-func (m *raftMonitor) wouldWinElection(c raft.Configuration, downLeader raft.ServerID) bool {
+func (m *raftMonitor) wouldWinElection(c raft.Configuration, downLeader raft.ServerID, votesNeeded int) bool {
 	responses := make(chan *raft.RequestPreVoteResponse, len(c.Servers)) // nil if the request failed
 	end := m.instance.LastLogPosition()
 	term := max(m.instance.Raft.CurrentTerm(), m.highestPreVoteTerm) + 1
@@ -94,7 +102,6 @@ func (m *raftMonitor) wouldWinElection(c raft.Configuration, downLeader raft.Ser
 	}
 	timer := time.NewTimer(m.cfg.Timing.HeartbeatTimeout)
 	defer timer.Stop()
-	quorum := CountVoters(c)/2 + 1
 	for ; pending > 0; pending-- {
 		select {
 		case resp := <-responses:
@@ -105,11 +112,11 @@ func (m *raftMonitor) wouldWinElection(c raft.Configuration, downLeader raft.Ser
 				m.highestPreVoteTerm = max(m.highestPreVoteTerm, resp.Term) // the next attempt needs a higher term to succeed
 				return false
 			}
-			if granted++; granted == quorum {
+			if granted++; granted == votesNeeded {
 				timer.Reset(m.cfg.Timing.HeartbeatTimeout / 5) // give a competing candidate time to reject
 			}
 		case <-timer.C:
-			return granted >= quorum
+			return granted >= votesNeeded
 		case <-m.raftStateChanged:
 			m.raftStateChanged.Notify()
 			return false
@@ -117,7 +124,7 @@ func (m *raftMonitor) wouldWinElection(c raft.Configuration, downLeader raft.Ser
 			return false
 		}
 	}
-	return granted >= quorum
+	return granted >= votesNeeded
 }
 
 // shouldYieldCampaignTo reports whether the other voter should campaign instead of this one if their logs are equal. A
@@ -168,6 +175,13 @@ func (m *raftMonitor) prewarmVoterConns(now time.Time) {
 			m.instance.wg.Go(func() { m.instance.Transport.PrewarmConns(s.ID) })
 		}
 	}
+}
+
+// shouldStartFirstElection reports whether this node is the voter with the greatest ID and is still a follower in term 1,
+// which the bootstrap writes and which never has a leader. A second candidate could only disrupt the election.
+func (inst *Instance) shouldStartFirstElection(c raft.Configuration) bool {
+	return inst.Raft.CurrentTerm() == 1 && inst.Raft.State() == raft.Follower && IsVoter(c, inst.id) &&
+		!slices.ContainsFunc(c.Servers, func(s raft.Server) bool { return s.ID > inst.id })
 }
 
 // demotionPending reports whether this node is a voter in the committed configuration but not in the latest one.

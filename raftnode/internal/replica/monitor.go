@@ -31,6 +31,7 @@ func (r *Replica) runMonitor(ctx context.Context, inst *Instance) {
 		instance:           inst,
 		ctx:                ctx,
 		leaderlessSince:    time.Now(),
+		campaignBackoff:    minCampaignBackoff,
 		cancelReverseConns: make(map[raft.ServerID]context.CancelFunc),
 	}
 	defer m.stopTerm()

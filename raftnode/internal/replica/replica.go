@@ -164,9 +164,6 @@ func (r *Replica) Start(ctx context.Context) error {
 	inst.cancel = cancel
 	r.instance.Store(inst)
 	inst.wg.Go(func() { r.runMonitor(ctx, inst) })
-	if c, _ := inst.Configuration(); len(c.Servers) == 1 && c.Servers[0].ID == r.cfg.ID && r.cfg.Dir.BootCount() == 1 {
-		inst.wg.Go(inst.Transport.StartElection) // no other node can lead, so do not wait for the heartbeat timeout
-	}
 	r.cfg.Log.Info("started Raft as a cluster member", "id", r.cfg.ID, "last_index", inst.Raft.LastIndex())
 	return nil
 }
