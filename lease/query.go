@@ -165,7 +165,7 @@ func (s *stateReader) lockHeldResult(k resourceKey, nameIndex int) Result {
 		Code:                 LockHeld,
 		UnavailableNameIndex: nameIndex,
 		QueueLength:          res.waiterCount,
-		Holders:              s.describeClaims(s.holdersOf(k, &res), MaxListedHolders),
+		Holders:              s.describeClaims(s.holdersOf(k, &res), MaxListedHolders, 0),
 	}
 	for i, h := range result.Holders {
 		result.Holders[i].Metadata, result.Holders[i].ClaimValue = nil, "" // up to 5 KB per holder
@@ -326,12 +326,8 @@ func (s *stateReader) queryResource(q Query, out *QueryResult) {
 	}
 	k := resourceKey{q.Kind, q.Name}
 	res := s.resource(k)
-	limit := MaxReturnedClaims
-	if q.MaxBytes > 0 {
-		limit = min(limit, q.MaxBytes/itemOverheadBytes+1) // enough to find that the result is too large
-	}
-	info := s.resourceInfo(k, &res, limit, q.WithLockValues)
-	info.Queue = s.describeClaims(s.waiters.forResource(k), limit)
+	info := s.resourceInfo(k, &res, MaxReturnedClaims, &q)
+	info.Queue = s.describeClaims(s.waiters.forResource(k), MaxReturnedClaims, q.MaxBytes)
 	out.Resource = &info
 	if q.Token == 0 {
 		return
@@ -373,14 +369,14 @@ func (s *stateReader) queryClaims(q *Query, r *leaseRecord) (list []Claim) {
 	return list
 }
 
-func (s *stateReader) resourceInfo(k resourceKey, res *resource, limit int, withData bool) ResourceInfo {
-	value, written := s.lockValueOf(k, withData)
+func (s *stateReader) resourceInfo(k resourceKey, res *resource, limit int, q *Query) ResourceInfo {
+	value, written := s.lockValueOf(k, q.WithLockValues)
 	return ResourceInfo{
 		Kind:        k.kind,
 		Name:        k.name,
 		Index:       max(res.lastChangeIndex, written),
 		HolderLimit: res.minHolderLimit,
-		Holders:     s.describeClaims(s.holdersOf(k, res), limit),
+		Holders:     s.describeClaims(s.holdersOf(k, res), limit, q.MaxBytes),
 		HolderCount: res.holderCount,
 		QueueLength: res.waiterCount,
 		Round:       s.latestRound(k),
@@ -419,11 +415,12 @@ func decodedMetadataBytes(pairs []MetadataPair) int {
 	return metadataBytes(pairs) + len(pairs)*pairOverheadBytes
 }
 
-// describeClaims describes the given claims in order, stopping after limit claims or about MaxReturnedClaimBytes.
-func (s *stateReader) describeClaims(claims iter.Seq[uint64], limit int) (list []Holder) {
+// describeClaims describes the given claims in order, stopping after limit claims or about MaxReturnedClaimBytes. Unless
+// maxBytes is 0, it also stops once they exceed maxBytes, which is enough to find that a result is too large.
+func (s *stateReader) describeClaims(claims iter.Seq[uint64], limit, maxBytes int) (list []Holder) {
 	size := 0
 	for id := range claims {
-		if len(list) == limit || size > MaxReturnedClaimBytes {
+		if len(list) == limit || size > MaxReturnedClaimBytes || maxBytes > 0 && size > maxBytes {
 			break
 		}
 		cl, _ := s.claims.Get(id)

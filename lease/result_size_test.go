@@ -126,3 +126,22 @@ func TestQueryLease_WithKind_ListsOnlyNamedClaim(t *testing.T) {
 		}
 	}
 }
+
+// The Raft leader tries small queries on the goroutine that also reads a node's renewals.
+func TestQuery_MaxBytes_DoesNotDecodeFurtherClaims(t *testing.T) {
+	var pairs []MetadataPair
+	for i := range MaxMetadataPairs {
+		pairs = append(pairs, MetadataPair{fmt.Sprintf("k%02d", i), strings.Repeat("v", 60)})
+	}
+	countAllocs := func(holders uint32) float64 {
+		r := newFixture(t)
+		for i := range 2 * holders { // half of them wait
+			r.want(r.do(acquire("slots", fmt.Sprint(i), limit(holders), wait, metadata(pairs...))), OK)
+		}
+		q := Query{Type: QueryResource, Kind: KindLock, Name: "slots", MaxBytes: 2 << 10}
+		return testing.AllocsPerRun(10, func() { r.s.Query(q) })
+	}
+	if few, many := countAllocs(2), countAllocs(40); many > 2*few {
+		t.Errorf("the query made %v allocations with 40 holders, and %v with 2", many, few)
+	}
+}
