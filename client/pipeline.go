@@ -46,8 +46,8 @@ type pipeline struct {
 	balancerAddrs *[]string // the balancer's address list when this pipeline connected; see [balancer.rotateAddrs]
 	ctx           context.Context
 	cancel        context.CancelCauseFunc
-	unsentBytes   []byte   // encoded requests not yet written; used only by Read
-	requestsReady notifier // signaled when there are requests to send
+	unsentBytes   bytes.Buffer // encoded requests not yet written; used only by Read
+	requestsReady notifier     // signaled when there are requests to send
 
 	followsHandshakeTimeout bool // the previous pipeline failed with errHandshakeTimeout
 
@@ -152,21 +152,17 @@ var (
 // Read implements [io.Reader], so that the pipeline can serve as the body of its HTTP request. It blocks until there
 // are requests to send.
 func (p *pipeline) Read(b []byte) (int, error) {
-	for len(p.unsentBytes) == 0 {
+	for p.unsentBytes.Len() == 0 {
 		reqs, closed := p.nextBatch()
 		if closed {
 			return 0, io.EOF
 		}
-		var buf bytes.Buffer
-		enc := newPipelineEncoder(&buf)
+		enc := newPipelineEncoder(&p.unsentBytes)
 		for _, req := range reqs {
 			_ = enc.Encode(&req.payload) // cannot fail for these field types
 		}
-		p.unsentBytes = buf.Bytes()
 	}
-	n := copy(b, p.unsentBytes)
-	p.unsentBytes = p.unsentBytes[n:]
-	return n, nil
+	return p.unsentBytes.Read(b)
 }
 
 // nextBatch blocks until there are requests to send. The second result is true if the pipeline has closed.
