@@ -48,12 +48,13 @@ type Controller struct {
 	EventThrottle LagThrottle // separate, so that a key's event streams cannot starve its requests
 	Garbage       limits.GarbageLimiter
 
-	requests  *budget.Budget // requests in progress, including streams
-	streams   *budget.Budget // hold streams, event streams and pipelines
-	scrapes   *budget.Budget // requests for which metrics are being rendered
-	runQueue  *budget.Budget // goroutines that have yielded the processor; see Yield
-	headers   *budget.Budget // bytes of large request headers, until the request completes
-	responses *budget.Budget // bytes of large responses and frames, while clients receive them
+	requests      *budget.Budget // requests in progress, including streams
+	streams       *budget.Budget // hold streams, event streams and pipelines
+	readPipelines *budget.Budget // open read pipelines
+	scrapes       *budget.Budget // requests for which metrics are being rendered
+	runQueue      *budget.Budget // goroutines that have yielded the processor; see Yield
+	headers       *budget.Budget // bytes of large request headers, until the request completes
+	responses     *budget.Budget // bytes of large responses and frames, while clients receive them
 
 	throttle       LagThrottle
 	holderThrottle LagThrottle // separate, so that reads and events cannot delay renewals
@@ -84,6 +85,7 @@ func NewController(config Config) *Controller {
 	c.Watches = add(budget.NewSlots("watches", min(maxWatches, connections/4)))
 	c.streams = add(budget.NewSlotsWithOverdraft("streams", MaxStreams-reservedStreams,
 		budget.Overdraft{Margin: reservedStreams, HardLimit: maxStreamsWithResumed}))
+	c.readPipelines = add(budget.NewSlots("read_pipelines", min(maxReadPipelines, max(1, connections/16))))
 	c.RoundDeletions = add(budget.New("round_deletions", 1))
 	c.scrapes = add(budget.New("scrapes", maxScrapes))
 	c.StateEncoder = add(budget.New("state_encoder", 1))

@@ -29,6 +29,7 @@ const (
 	classNoCommand        concurrencyClass = iota // sends no command to the cluster
 	classRenewOrRelease                           // renews or releases a lock
 	classAcquire                                  // acquires a lock
+	classRead                                     // any line of a read pipeline; see admitRead
 	numConcurrencyClasses int              = iota
 
 	classResume concurrencyClass = -1 // resumes a hold; see reserveResume
@@ -104,6 +105,10 @@ func (p *pipeline) releaseRunningSlots(reqs []*request) {
 		if pr.running {
 			pr.running = false
 			pr.requestSlot.Release()
+			if pr.concurrencyClass == classRead { // other requests share the ticket of their pipeline
+				pr.responseMemory.Release()
+				pr.Ticket.Release()
+			}
 			p.runningByClass[pr.concurrencyClass]--
 		}
 	}
