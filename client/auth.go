@@ -24,7 +24,7 @@ func WithAPIKey(key string) Option {
 }
 
 // WithAPIKeyFile is like [WithAPIKey] but reads the key from a file, which must contain only the key and optional
-// surrounding white space. The file is reread for every request, so the key can be rotated while the program is
+// surrounding white space. The file is reread for every HTTP request, so the key can be rotated while the program is
 // running. Locks acquired with the old key remain held under the new one.
 func WithAPIKeyFile(path string) Option {
 	return func(c *Client) {

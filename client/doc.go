@@ -15,7 +15,8 @@
 //     holds a lock for the duration of a function.
 //   - [Client.LockAll] acquires several locks atomically. A [LockGroup] acquires them one at a time.
 //   - [Client.Campaign] blocks until this program wins an election. [Client.Observe] watches for leader changes.
-//   - [Client.ObserveHolders] watches the holders of a lock, such as the live replicas that share one.
+//   - [Client.GetHolders] reads the holders of a lock, such as the live replicas that share one, and
+//     [Client.ObserveHolders] watches them.
 //   - [Lock.Save] checkpoints the progress of a job, and the next holder reads it with [Lock.Load].
 //
 // Locks survive a restart of the sidecar. If the program loses contact with its sidecar, or the sidecar with its

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"iter"
+	"maps"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -125,7 +126,7 @@ func holderFromAPI(h api.Holder) Holder {
 		Token:     h.Token,
 		HeldFor:   h.HeldFor.Duration(),
 		ExpiresIn: h.ExpiresIn.Duration(),
-		Metadata:  h.Metadata,
+		Metadata:  maps.Clone(h.Metadata),
 		EndReason: h.EndReason,
 	}
 }
@@ -142,7 +143,7 @@ func electionStateFromAPI(e *api.Election) *ElectionState {
 			Token:     l.Token,
 			HeldFor:   l.HeldFor.Duration(),
 			ExpiresIn: l.ExpiresIn.Duration(),
-			Metadata:  l.Metadata,
+			Metadata:  maps.Clone(l.Metadata),
 			EndReason: l.EndReason,
 		}
 	}
@@ -151,11 +152,14 @@ func electionStateFromAPI(e *api.Election) *ElectionState {
 
 // GetElection returns the state of an election. If the name is not in use, it returns an election with no leader. The
 // leader may have changed by the time the call returns.
+//
+// The read is linearizable. During an outage, it retries as set by [WithRetryTimeout] and then fails with
+// [ErrUnavailable]. Frequent reads share one connection, and each caller gets its own copy of the result.
 func (c *Client) GetElection(ctx context.Context, name string) (*ElectionState, error) {
-	r := newRequest("get", http.MethodGet, KindElection, name)
-	var e api.Election
-	if err := c.doWithRetries(ctx, &r, &e, c.retryTimeout); err != nil {
+	e, err := getResource(ctx, c, readTarget{KindElection, name},
+		func(r *api.PipelineGetResponse) *api.Election { return r.Election })
+	if err != nil {
 		return nil, err
 	}
-	return electionStateFromAPI(&e), nil
+	return electionStateFromAPI(e), nil
 }

@@ -23,6 +23,38 @@ const (
 	holdersResponseTimeout = 7 * time.Second
 )
 
+// GetHolders returns the current holders of a lock, in the order in which they acquired it. Unlike
+// [Client.ObserveHolders], it omits holders whose grant was revoked. The holders may have changed by the time the call
+// returns, so an empty list does not mean that an acquire will succeed.
+//
+// It reads and retries like [Client.GetElection]. It fails if the lock has more holders than a sidecar lists, which is
+// 1,000 or about 256 KiB including their metadata.
+func (c *Client) GetHolders(ctx context.Context, lock string) ([]Holder, error) {
+	l, err := getResource(ctx, c, readTarget{KindLock, lock}, func(r *api.PipelineGetResponse) *api.Lock { return r.Lock })
+	if err == nil {
+		err = checkAllHoldersListed("get", lock, l)
+	}
+	if err != nil {
+		return nil, err
+	}
+	var holders []Holder
+	for _, h := range l.Holders {
+		if h.EndReason == "" {
+			holders = append(holders, holderFromAPI(h))
+		}
+	}
+	return holders, nil
+}
+
+// checkAllHoldersListed returns an error if the sidecar has truncated the list of holders.
+func checkAllHoldersListed(verb, name string, l *api.Lock) error {
+	if l.HolderCount == nil || *l.HolderCount <= len(l.Holders) {
+		return nil
+	}
+	return fmt.Errorf("sidelock: %s lock %s: the sidecar lists only %d of %d holders; use fewer holders or less metadata",
+		verb, name, len(l.Holders), *l.HolderCount)
+}
+
 // ObserveHolders returns an iterator that yields the current holders of a lock, and then its holders after each change,
 // in the order in which they acquired it. The list is empty if the lock is free. Changes in quick succession are
 // coalesced, and renewals and changes to the queue are not reported. The iterator stops when ctx is done.
@@ -40,12 +72,10 @@ func (c *Client) ObserveHolders(ctx context.Context, lock string) iter.Seq2[[]Ho
 	return func(yield func([]Holder, error) bool) {
 		var previous *api.Lock // nil while the holders are unknown
 		for l, err := range c.pollLock(ctx, lock) {
-			switch {
-			case err != nil:
-			case l.HolderCount != nil && *l.HolderCount > len(l.Holders):
-				err = fmt.Errorf("sidelock: observe lock %s: the sidecar lists only %d of %d holders; "+
-					"use fewer holders or less metadata", lock, len(l.Holders), *l.HolderCount)
-			case previous != nil && slices.EqualFunc(previous.Holders, l.Holders, isSameGrant):
+			if err == nil {
+				err = checkAllHoldersListed("observe", lock, l)
+			}
+			if err == nil && previous != nil && slices.EqualFunc(previous.Holders, l.Holders, isSameGrant) {
 				continue
 			}
 			var holders []Holder

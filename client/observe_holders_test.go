@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -132,6 +133,29 @@ func TestObserveHolders_BlockingQueriesUnsupported_AvoidsBusyLoop(t *testing.T) 
 			}
 			if elapsed := time.Since(start); elapsed < 10*time.Second {
 				t.Errorf("rejected=%v: 40 requests in %s", rejected, elapsed)
+			}
+		})
+	}
+}
+
+func TestGetHolders_OmitsRevokedAndRejectsTruncatedList(t *testing.T) {
+	for _, tt := range []struct {
+		fields  string
+		want    int
+		wantErr bool
+	}{
+		{`"holders":[]`, 0, false},
+		{`"holders":[{"token":6,"end_reason":"force_released"},{"token":7}]`, 1, false},
+		{`"holders":[{"token":7}],"holder_count":2`, 0, true},
+	} {
+		runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+			s.Server.Handler = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				w.Header().Set("Content-Type", "application/json")
+				fmt.Fprintf(w, `{"name":"a",%s}`, tt.fields)
+			})
+			got, err := s.newClient().GetHolders(background, "a")
+			if (err != nil) != tt.wantErr || len(got) != tt.want || len(got) > 0 && got[0].Token != 7 {
+				t.Errorf("%s: got %+v, %v", tt.fields, got, err)
 			}
 		})
 	}

@@ -440,22 +440,17 @@ func (cm *connManager) openPipeline(unary bool) *pipeline {
 // runStream returns errPipelineUnsupported.
 func (p *pipeline) runStream() error {
 	c := p.connManager.client
-	req, err := http.NewRequestWithContext(p.ctx, http.MethodPost, c.baseURL+"/v1/pipeline", p)
-	if err == nil {
-		err = c.setAuthHeader(req)
-	}
+	req, err := c.newPipelineRequest(p.ctx, "/v1/pipeline", p)
 	if err != nil {
 		return err
 	}
-	req.Header.Set("Content-Type", "application/x-ndjson")
-	req.Close = true // otherwise a sidecar without this endpoint waits for the whole body before responding
 	resp, err := c.httpClient.Do(p.withOpenTimeouts(c.withSocketHeader(req)))
 	if err == nil {
 		defer resp.Body.Close()
 		switch {
 		case resp.StatusCode >= http.StatusInternalServerError, resp.StatusCode == http.StatusTooManyRequests:
 			return readErrorResponse("open pipeline", resp)
-		case resp.StatusCode != http.StatusOK || mediaType(resp) != "application/x-ndjson":
+		case !isPipelineResponse(resp):
 			return errPipelineUnsupported // a unary request will surface the exact error
 		}
 		err = p.readMessages(resp.Body)
@@ -469,6 +464,24 @@ func (p *pipeline) runStream() error {
 		return errPipelineUnsupported
 	}
 	return unwrapTransportError(p.ctx, err)
+}
+
+// newPipelineRequest returns the HTTP request that opens a pipeline.
+func (c *Client) newPipelineRequest(ctx context.Context, path string, body io.Reader) (*http.Request, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, c.baseURL+path, body)
+	if err == nil {
+		err = c.setAuthHeader(req)
+	}
+	if err != nil {
+		return nil, err
+	}
+	req.Header.Set("Content-Type", "application/x-ndjson")
+	req.Close = true // otherwise a sidecar without this endpoint waits for the whole body before responding
+	return req, nil
+}
+
+func isPipelineResponse(resp *http.Response) bool {
+	return resp.StatusCode == http.StatusOK && mediaType(resp) == "application/x-ndjson"
 }
 
 // errHandshakeTimeout means that the sidecar is hung, or that many other handshakes are ahead of this one.
