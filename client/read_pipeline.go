@@ -92,7 +92,7 @@ func getResource[T any](ctx context.Context, c *Client, t readTarget, field func
 }
 
 // enqueue returns nil if no pipeline can take the read. Identical reads share a request for as long as it is unsent. That
-// is linearizable, because the request then leaves after each of the calls began.
+// is linearizable, because the request then leaves after each of the calls started.
 func (m *readManager) enqueue(t readTarget, b *balancer) *pipelinedRead {
 	m.mu.Lock()
 	defer m.mu.Unlock()

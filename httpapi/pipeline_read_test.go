@@ -156,7 +156,7 @@ func TestReadPipeline_SlowReadersOfLargeResults_AreEvicted(t *testing.T) {
 		holder := openPipeline(t, dial, "Authorization: Bearer "+greedyKey)
 		holder.send(`{"id":1,"op":"hold","name":"team-a"}`)
 		holder.readFields()
-		for range 6 { // the responses for each take 10 MiB, of which the network buffers a part
+		for range 12 { // the responses for each take 5 MiB, of which the network buffers a part
 			openReadPipeline(t, dial, greedyKey).send(strings.Repeat(getLargeElection+"\n", pipeline.MaxRunningReads))
 			time.Sleep(100 * time.Millisecond)
 		}

@@ -70,13 +70,15 @@ type Conn interface {
 	Disconnect()
 }
 
-// Server serves the pipelines of one sidecar. All fields are required. It is safe for concurrent use.
+// Server serves the pipelines of one sidecar. All exported fields are required. It is safe for concurrent use.
 type Server struct {
 	Service   *service.Service
 	Node      Node
 	Admission *admission.Controller
 	Recorder  Recorder
 	Clock     raftnode.Clock
+
+	readWorkers workerPool
 }
 
 // pipeline is the state of one connection.

@@ -3,6 +3,7 @@ package pipeline
 import (
 	"context"
 	"net/http"
+	"sync"
 
 	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/httpapi/admission"
@@ -76,11 +77,39 @@ func (p *pipeline) startGet(pr *request) *apierr.Problem {
 	if pr.KeyRevoked() { // the handler goroutine does not notice this while it waits for a slow client
 		return pr.KeyRevokedProblem()
 	}
-	go func() {
+	p.readWorkers.run(p.ctx, func() {
 		pr.problem = p.get(pr)
 		p.enqueueCompleted(pr)
-	}()
+	})
 	return nil
+}
+
+// workerPool reuses goroutines, because growing a new stack takes a tenth of the CPU time of a read. It has about as many
+// as were ever busy at the same time. The zero value is ready to use.
+type workerPool struct {
+	once  sync.Once
+	tasks chan func()
+}
+
+// run passes task to an idle worker. If there is none, it starts one, which remains available until ctx is done.
+func (w *workerPool) run(ctx context.Context, task func()) {
+	w.once.Do(func() { w.tasks = make(chan func()) })
+	select {
+	case w.tasks <- task:
+	default:
+		go w.work(ctx, task)
+	}
+}
+
+func (w *workerPool) work(ctx context.Context, task func()) {
+	for {
+		task()
+		select {
+		case task = <-w.tasks:
+		case <-ctx.Done():
+			return
+		}
+	}
 }
 
 // get runs a read and encodes its response immediately, so that a slow client cannot occupy the budget for reads.
