@@ -17,7 +17,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sidelock/sidelock/httpapi/admission"
 	"github.com/sidelock/sidelock/test/support/testcluster"
 	"github.com/sidelock/sidelock/test/support/testenv"
 )
@@ -26,7 +25,8 @@ const pipelineHoldsUsage = `sidelock_budget_usage_ratio{budget="pipeline_holds",
 
 func awaitPipelineHolds(t *testing.T, n *testcluster.Node, want float64) {
 	t.Helper()
-	awaitMetric(t, n, pipelineHoldsUsage, want/admission.MaxPipelineHolds)
+	const limit = 16384 // importing admission.MaxPipelineHolds would add the server to the go.sum of our users
+	awaitMetric(t, n, pipelineHoldsUsage, want/limit)
 }
 
 // readMetric returns the value of a series.
