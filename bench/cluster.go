@@ -39,6 +39,8 @@ var statusClient = &http.Client{Timeout: 5 * time.Second}
 
 var program = flag.String("program", "", "path of the sidelock binary to measure; by default it is built from source")
 
+var peerRTT = flag.Duration("rtt", 0, "round-trip time to add between the nodes during a workload")
+
 func startCluster(ctx context.Context, n int, timing string, extraFlags ...string) (*cluster, error) {
 	dir, err := os.MkdirTemp("", "sidelock-bench-")
 	if err != nil {
@@ -58,9 +60,11 @@ func startCluster(ctx context.Context, n int, timing string, extraFlags ...strin
 	if err != nil {
 		return nil, err
 	}
-	var join []string
+	join := make([]string, n)
 	for i := range n {
-		join = append(join, "127.0.0.1:"+ports[n+i])
+		if join[i], err = startDelayRelay(ctx, "127.0.0.1:"+ports[n+i], *peerRTT); err != nil {
+			return nil, errors.Join(err, os.RemoveAll(dir))
+		}
 	}
 	cl.commonFlags = []string{bin, "serve", "--raft-timing", timing, "--max-leases", "1000000", "--max-state-mib", "1024",
 		"--log-level", "warn"}
@@ -71,7 +75,7 @@ func startCluster(ctx context.Context, n int, timing string, extraFlags ...strin
 			"--join", strings.Join(join, ","))
 	}
 	for i := range n {
-		if err := cl.addNode(ports[i], ports[n+i]); err != nil {
+		if err := cl.addNode(ports[i], ports[n+i], "--peer-advertise", join[i]); err != nil {
 			cl.stop()
 			return nil, err
 		}
@@ -180,17 +184,32 @@ func (cl *cluster) targetAddrs(via string) ([]string, error) {
 	return chosen, nil
 }
 
+// checkTargets fails if addrs are no longer the nodes that via selects.
+func (cl *cluster) checkTargets(via string, addrs []string) error {
+	current, err := cl.targetAddrs(via)
+	if err == nil && !slices.Equal(current, addrs) {
+		err = errors.New("the Raft leader changed during the run")
+	}
+	return err
+}
+
+func getJSON(addr, path string, result any) error {
+	resp, err := statusClient.Get("http://" + addr + path)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		return fmt.Errorf("GET %s: %s", path, resp.Status)
+	}
+	return json.NewDecoder(resp.Body).Decode(result)
+}
+
 // raftLeaderIndex returns the index of the Raft leader.
 func (cl *cluster) raftLeaderIndex() (int, error) {
 	for i, addr := range cl.apiAddrs {
 		var got api.Cluster
-		resp, err := statusClient.Get("http://" + addr + "/v1/cluster")
-		if err != nil {
-			return 0, err
-		}
-		err = json.NewDecoder(resp.Body).Decode(&got)
-		resp.Body.Close()
-		if err != nil {
+		if err := getJSON(addr, "/v1/cluster", &got); err != nil {
 			return 0, err
 		}
 		if l := got.RaftLeader; l != nil && l.Name == fmt.Sprintf("n%d", i+1) {
@@ -218,17 +237,4 @@ func (cl *cluster) stop() {
 		}
 	}
 	os.RemoveAll(cl.dir)
-}
-
-// processCPU returns the CPU time of a process, or zero if the system has no /proc. It sums over the threads because
-// /proc/PID/stat counts in units of 10 ms, which is more than an idle node uses in a second.
-func processCPU(pid int) (total time.Duration) {
-	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", pid)) // fails only for a malformed pattern
-	for _, t := range threads {
-		b, _ := os.ReadFile(t) // fails if the thread has exited
-		running, _, _ := strings.Cut(string(b), " ")
-		ns, _ := strconv.Atoi(running)
-		total += time.Duration(ns)
-	}
-	return total
 }

@@ -18,10 +18,16 @@
 //   - lock: TryLock and Release, with one Go client per node
 //   - renew: renew leases that were created in advance
 //   - read: linearizable GET of held locks
+//   - leader: GetElection of the Go client, with one election per caller
+//   - leader-same: the same with one election for all callers
 //   - handover: all clients contend for one lock
 //   - lock-handover: the same with Lock and Release of the Go client
 //   - idle: CPU time per second and memory of an idle cluster
 //   - hold: memory per held lock
+//   - keep: CPU time per second to keep locks with the client library for -language; run it in the repository's root
+//   - restart: time until a killed follower is ready again
+//
+// With -rtt, the nodes reach each other through relays that delay their traffic. Requests of clients are not delayed.
 //
 // With -rate the load is open-loop: requests start on a fixed schedule, and latency is measured from the scheduled
 // time so that it includes queueing delay. The peers directory compares sidelock with etcd and generates the

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/http"
 	"os"
-	"syscall"
 	"time"
 )
 
@@ -91,11 +90,11 @@ func measureLockScaling(ctx context.Context, o options, emit func(dataPoint)) er
 			emit(dataPoint{"locks", count, "snapshot time (s)", took.Seconds()})
 			emit(dataPoint{"locks", count, "acquire during a snapshot, p99 (ms)", r.P99})
 		}
-		took, err := cl.restartFollower(ctx)
+		restarts, err := measureRestarts(ctx, cl)
 		if err != nil {
 			return err
 		}
-		emit(dataPoint{"locks", count, "node restart time (s)", took.Seconds()})
+		emit(dataPoint{"locks", count, "node restart time, p50 (s)", restarts.P50 / 1000})
 	}
 	return nil
 }
@@ -120,25 +119,6 @@ func (cl *cluster) preloadLocks(from, to int) error {
 		}
 		return nil
 	})
-}
-
-// restartFollower kills and restarts a follower, and returns the time from its start until it is ready.
-func (cl *cluster) restartFollower(ctx context.Context) (time.Duration, error) {
-	leader, err := cl.raftLeaderIndex()
-	if err != nil {
-		return 0, err
-	}
-	n := (leader + 1) % len(cl.nodes)
-	if err := cl.nodes[n].Process.Signal(syscall.SIGKILL); err != nil {
-		return 0, err
-	}
-	_ = cl.nodes[n].Wait()
-	start := time.Now()
-	if err := cl.startNode(n); err != nil {
-		return 0, err
-	}
-	err = cl.waitReady(ctx)
-	return time.Since(start), err
 }
 
 func measureNodeScaling(ctx context.Context, o options, emit func(dataPoint)) error {

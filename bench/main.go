@@ -5,8 +5,10 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
+	"maps"
 	"os"
 	"os/signal"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -23,6 +25,7 @@ type options struct {
 	leases         int
 	targetNodes    string
 	timing         string
+	language       string
 	json           bool
 	netHTTP        bool
 	growth         bool
@@ -55,20 +58,22 @@ func main() {
 
 func parseFlags() (options, error) {
 	var o options
+	names := append(slices.Sorted(maps.Keys(workloads)), "idle", "hold", "keep", "restart")
 	clients := flag.String("clients", "1,64,256", "comma-separated client counts, one run for each")
-	flag.StringVar(&o.workloadName, "work", "acquire", "workload: acquire, pipeline, lock, renew, read, handover, lock-handover, idle or hold")
+	flag.StringVar(&o.workloadName, "work", "acquire", "workload: "+strings.Join(names, ", "))
+	flag.StringVar(&o.language, "language", "go", "client library for the keep workload: go, python, java or javascript")
 	flag.IntVar(&o.nodes, "nodes", 3, "number of nodes")
 	flag.DurationVar(&o.duration, "for", 10*time.Second, "duration of each run")
 	flag.DurationVar(&o.warmup, "warmup", 2*time.Second, "duration of the unmeasured warmup before each run")
 	flag.IntVar(&o.rate, "rate", 0, "requests per second on a fixed schedule (open loop); 0 means closed loop")
-	flag.IntVar(&o.leases, "leases", 10000, "number of held locks for the renew, read and hold workloads")
+	flag.IntVar(&o.leases, "leases", 10000, "number of held locks for the renew, read, hold, keep and restart workloads")
 	flag.StringVar(&o.targetNodes, "via", "all",
 		"nodes that receive requests: all, leader or follower; with -failover, all or proxy")
 	flag.StringVar(&o.timing, "raft-timing", "lan", "Raft timing profile of the cluster")
 	flag.IntVar(&o.failoverTrials, "failover", 0, "measure this many failovers of the Raft leader instead of a workload")
 	flag.StringVar(&o.fault, "fault", faultKill, "how -failover fails the leader: kill (SIGKILL) or freeze (SIGSTOP)")
 	flag.BoolVar(&o.growth, "growth", false,
-		"measure how costs scale with the number of locks, nodes and waiters instead of a workload (about 10 minutes)")
+		"measure how costs scale with the number of locks, nodes and waiters instead of a workload (about 13 minutes)")
 	flag.BoolVar(&o.json, "json", false, "print JSON lines instead of a table")
 	flag.BoolVar(&o.netHTTP, "net-http", false, "send plain HTTP requests with net/http instead of a minimal client")
 	flag.Parse()
@@ -81,6 +86,9 @@ func parseFlags() (options, error) {
 	if o.failoverTrials > 0 && !set["clients"] {
 		*clients = "0,64"
 	}
+	if (o.workloadName == "keep" || o.workloadName == "restart") && !set["clients"] {
+		*clients = "64"
+	}
 	for _, s := range strings.Split(*clients, ",") {
 		n, err := strconv.Atoi(s)
 		if err != nil || n < 0 || n == 0 && o.failoverTrials == 0 && o.workloadName != "idle" {
@@ -88,9 +96,8 @@ func parseFlags() (options, error) {
 		}
 		o.clientCounts = append(o.clientCounts, n)
 	}
-	if workloads[o.workloadName] == nil && o.workloadName != "idle" && o.workloadName != "hold" {
-		return o, fmt.Errorf("invalid -work %q: must be acquire, pipeline, lock, renew, read, handover, lock-handover, idle or hold",
-			o.workloadName)
+	if !slices.Contains(names, o.workloadName) {
+		return o, fmt.Errorf("invalid -work %q: must be one of %s", o.workloadName, strings.Join(names, ", "))
 	}
 	if o.fault != faultKill && o.fault != faultFreeze {
 		return o, fmt.Errorf("invalid -fault %q: must be kill or freeze", o.fault)
@@ -102,7 +109,7 @@ func parseFlags() (options, error) {
 }
 
 func run(ctx context.Context, o options) error {
-	cl, err := startCluster(ctx, o.nodes, o.timing)
+	cl, err := startCluster(ctx, o.nodes, o.timing, "--bootstrap-immediately", "--cluster-name", "bench")
 	if err != nil {
 		return err
 	}
@@ -117,6 +124,12 @@ func run(ctx context.Context, o options) error {
 			r = measureIdle(ctx, cl, o)
 		case "hold":
 			r, err = measureMemoryPerLock(cl, o, clients)
+		case "keep":
+			r, err = measureKeep(ctx, cl, o, clients)
+		case "restart":
+			if err = cl.preloadLocks(0, o.leases-1); err == nil { // measureRestarts acquires one more
+				r, err = measureRestarts(ctx, cl)
+			}
 		default:
 			r, err = measure(ctx, cl, o, clients)
 		}

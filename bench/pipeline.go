@@ -131,7 +131,7 @@ func (p *pipelineConn) do(req *pipelineRequest, want int, parts ...string) error
 	p.mu.Unlock()
 	<-req.done
 	if req.status != want {
-		return &responseError{op: "pipelined request", status: req.status}
+		return fmt.Errorf("pipelined request: status %d", req.status)
 	}
 	return nil
 }

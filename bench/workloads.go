@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"strconv"
 	"sync"
 	"time"
 
@@ -20,6 +21,7 @@ type client struct {
 	heldLockNames   []string         // locks that the client holds
 	leases          []string
 	next            int
+	electionPrefix  string
 }
 
 // workload defines the requests that each client sends.
@@ -36,6 +38,8 @@ var workloads = map[string]*workload{
 	"pipeline":      {prepare: preparePipeline, step: acquireReleasePipelined},
 	"lock":          {prepare: prepareGoClient, step: tryLock},
 	"lock-handover": {prepare: prepareGoClient, step: lockContended},
+	"leader":        {prepare: campaign, step: getOwnElection},
+	"leader-same":   {prepare: campaign, step: getFirstElection},
 }
 
 // sharedConns holds the connections that all clients of one node share.
@@ -82,25 +86,43 @@ func lockContended(c *client) (time.Duration, error) {
 	return lockAndRelease(c.sharedConns.goClient.Lock, "contended")
 }
 
+// campaign makes the client the leader of an election of its own. The name includes the number of clients, because the
+// leaders of earlier runs remain.
+func campaign(c *client, o options, clients int) error {
+	c.electionPrefix = fmt.Sprintf("own-%d-", clients)
+	name := c.electionPrefix + strconv.Itoa(c.number)
+	if err := c.doExpectingStatus("campaign", http.MethodPost, "/v1/elections/"+name, "ttl=1h&value="+name, http.StatusCreated); err != nil {
+		return err
+	}
+	return prepareGoClient(c, o, clients)
+}
+
+func getOwnElection(c *client) (time.Duration, error) { return getElection(c, c.number) }
+
+func getFirstElection(c *client) (time.Duration, error) { return getElection(c, 0) }
+
+// getElection asks the Go client who leads the election of the client with the given number, and checks the result.
+func getElection(c *client, number int) (time.Duration, error) {
+	name := c.electionPrefix + strconv.Itoa(number)
+	start := time.Now()
+	e, err := c.sharedConns.goClient.GetElection(context.Background(), name)
+	if err == nil && e.Value != name {
+		err = fmt.Errorf("election %s has the wrong leader: %+v", name, e)
+	}
+	return time.Since(start), err
+}
+
 type lockFunc func(context.Context, string, sidelock.LockOptions) (*sidelock.Lock, error)
 
 func lockAndRelease(acquire lockFunc, name string) (time.Duration, error) {
 	start := time.Now()
 	lock, err := acquire(context.Background(), name, sidelock.LockOptions{})
 	if err != nil {
-		return 0, &responseError{op: err.Error()}
+		return 0, err
 	}
 	took := time.Since(start)
 	return took, lock.Release(context.Background())
 }
-
-type responseError struct {
-	op     string
-	status int
-	body   string
-}
-
-func (e *responseError) Error() string { return fmt.Sprintf("%s: %d %.200s", e.op, e.status, e.body) }
 
 func (c *client) doExpectingStatus(what, method, path, form string, want int) error {
 	status, err := c.do(method, path, form)
@@ -108,7 +130,7 @@ func (c *client) doExpectingStatus(what, method, path, form string, want int) er
 		return err
 	}
 	if status != want {
-		return &responseError{what, status, string(c.responseBody)}
+		return fmt.Errorf("%s: %d %.200s", what, status, c.responseBody)
 	}
 	return nil
 }

@@ -1,40 +1,41 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
 	"slices"
+	"strconv"
 )
 
 // contender is a system together with the client that drives it.
 type contender struct {
 	title   string
-	measure func(s *suite, ctx context.Context, clients int) (measurement, error)
+	measure func(s *suite, ctx context.Context, sc scenario) (measurement, error)
 }
 
-func viaGoClient(work string) contender {
-	return contender{"sidelock, Go client", func(s *suite, ctx context.Context, clients int) (measurement, error) {
-		return s.measureSidelock(ctx, work, clients)
+func viaSidelock(client, work string, extraFlags ...string) contender {
+	return contender{"sidelock, " + client, func(s *suite, ctx context.Context, sc scenario) (measurement, error) {
+		flags := []string{"-rate", strconv.Itoa(sc.rate), "-via", cmp.Or(sc.via, "all"), "-rtt", sc.rtt.String()}
+		return s.measureSidelock(ctx, work, sc.clients, append(flags, extraFlags...)...)
 	}}
 }
 
-func viaNetHTTP(work string) contender {
-	return contender{"sidelock, `net/http`", func(s *suite, ctx context.Context, clients int) (measurement, error) {
-		return s.measureSidelock(ctx, work, clients, "-net-http")
-	}}
-}
+func viaGoClient(work string) contender { return viaSidelock("Go client", work) }
+
+func viaNetHTTP(work string) contender { return viaSidelock("`net/http`", work, "-net-http") }
 
 func viaEtcd(work string) contender {
-	return contender{"etcd, Go client", func(s *suite, ctx context.Context, clients int) (measurement, error) {
-		return s.measureEtcd(ctx, work, clients)
+	return contender{"etcd, Go client", func(s *suite, ctx context.Context, sc scenario) (measurement, error) {
+		return s.measureEtcd(ctx, work, sc)
 	}}
 }
 
 // comparison is one workload of a table. Its last contender is etcd.
 type comparison struct {
 	title      string
-	clients    int
+	scenario   scenario
 	contenders []contender
 }
 
@@ -42,18 +43,27 @@ type comparison struct {
 func (s *suite) writeLockComparison(ctx context.Context) error {
 	uncontended := []contender{viaGoClient("lock"), viaNetHTTP("acquire"), viaEtcd("acquire")}
 	return s.writeComparison(ctx, "throughput", []comparison{
-		{"Acquire and release, 1 client", 1, []contender{viaGoClient("lock"), viaEtcd("acquire")}},
-		{"Acquire and release, 64 clients", 64, uncontended},
-		{"Acquire and release, 256 clients", 256, uncontended},
-		{"One contended lock, 50 clients", 50, []contender{viaGoClient("lock-handover"), viaNetHTTP("handover"), viaEtcd("handover")}},
+		{"Acquire and release, 1 client", scenario{clients: 1}, []contender{viaGoClient("lock"), viaEtcd("acquire")}},
+		{"Acquire and release, 64 clients", scenario{clients: 64}, uncontended},
+		{"Acquire and release, 256 clients", scenario{clients: 256}, uncontended},
+		{"One contended lock, 50 clients", scenario{clients: 50},
+			[]contender{viaGoClient("lock-handover"), viaNetHTTP("handover"), viaEtcd("handover")}},
 	})
 }
 
-// writeRenewalComparison compares renewals and reads. sidelock's Go client has no method for either of these requests.
+// writeRenewalComparison compares renewals of one lease per request, for which sidelock's Go client has no method.
 func (s *suite) writeRenewalComparison(ctx context.Context) error {
 	return s.writeComparison(ctx, "renewals", []comparison{
-		{"Renew 10,000 leases, 64 clients", 64, []contender{viaNetHTTP("renew"), viaEtcd("renew")}},
-		{"Linearizable read, 64 clients", 64, []contender{viaNetHTTP("read"), viaEtcd("read")}},
+		{"Renew 10,000 leases, 64 clients", scenario{clients: 64}, []contender{viaNetHTTP("renew"), viaEtcd("renew")}},
+	})
+}
+
+// writeReadComparison compares linearizable reads.
+func (s *suite) writeReadComparison(ctx context.Context) error {
+	return s.writeComparison(ctx, "reads", []comparison{
+		{"Read, 64 clients", scenario{clients: 64}, []contender{viaGoClient("leader"), viaNetHTTP("read"), viaEtcd("read")}},
+		{"Read one election, 64 clients", scenario{clients: 64}, []contender{viaGoClient("leader-same"), viaEtcd("read-same")}},
+		{"Read, one client per node", scenario{clients: nodes}, []contender{viaGoClient("leader"), viaEtcd("read")}},
 	})
 }
 
@@ -85,9 +95,13 @@ func (s *suite) writeComparison(ctx context.Context, block string, comparisons [
 			title = ""
 		}
 	}
-	return s.replaceResultsBlock(block, fmt.Sprintf(
-		"%s\nEach figure is the median of %d runs of %v, with the range in parentheses. Ratios compare runs of the same round.\n"+
-			"The version of etcd is %s.\n", t, s.runsPerRow, s.runDuration, etcdVersion()))
+	return s.replaceResultsBlock(block, t.String()+s.medianNote()+"Ratios compare runs of the same round.\n")
+}
+
+// medianNote returns the paragraph that follows a table of alternating runs.
+func (s *suite) medianNote() string {
+	return fmt.Sprintf("\nEach figure is the median of %d runs of %v, with the range in parentheses. The version of etcd is %s.\n",
+		s.runsPerRow, s.runDuration, etcdVersion())
 }
 
 // alternate returns the measurements of a workload by contender and round. The contenders take turns, and a different
@@ -97,11 +111,14 @@ func (s *suite) alternate(ctx context.Context, c comparison) ([][]measurement, e
 	for round := range s.runsPerRow {
 		for turn := range c.contenders {
 			i := (round + turn) % len(c.contenders)
-			m, err := c.contenders[i].measure(s, ctx, c.clients)
+			m, err := c.contenders[i].measure(s, ctx, c.scenario)
 			if err != nil {
 				return nil, err
 			}
-			fmt.Fprintf(os.Stderr, "%s; round %d; %s: %.0f/s, %d errors\n", c.title, round+1, c.contenders[i].title, m.PerSecond, m.Errors)
+			if m.Count == 0 {
+				return nil, fmt.Errorf("%s; %s: no request started during the run", c.title, c.contenders[i].title)
+			}
+			fmt.Fprintf(os.Stderr, "%s; round %d; %s: %.0f/s\n", c.title, round+1, c.contenders[i].title, m.PerSecond)
 			results[i] = append(results[i], m)
 		}
 	}

@@ -5,7 +5,12 @@
 //
 //	cd bench/peers && go run . -failover     # failover time after a process kill and after a host failure
 //	cd bench/peers && go run . -results      # throughput and latency of locks (about 13 minutes)
-//	cd bench/peers && go run . -renewals     # the same for renewals and reads (about 5 minutes)
+//	cd bench/peers && go run . -renewals     # the same for individual renewals (about 3 minutes)
+//	cd bench/peers && go run . -reads        # the same for linearizable reads
+//	cd bench/peers && go run . -keep         # CPU time to keep 10,000 locks; requires Python, a JDK and Node.js
+//	cd bench/peers && go run . -fixed-rates  # latency under an open-loop load
+//	cd bench/peers && go run . -delay        # latency with a round trip of 10 ms between the nodes
+//	cd bench/peers && go run . -restarts     # sidelock only; restart time of a follower
 //	cd bench/peers && go run . -resources    # memory and idle CPU time
 //	cd bench/peers && go run . -short-locks  # the Go client, pipelining and plain HTTP
 //	cd bench/peers && go run . -orders       # runs bench/orders; requires root, PostgreSQL and Redis
@@ -24,9 +29,12 @@
 //   - fresh: grant a new lease, put if absent, then revoke
 //   - renew: unary keepalives for 10,000 leases
 //   - read: linearizable gets
+//   - read-same: the same with one key for all clients
 //   - handover: all clients contend for one etcd mutex
 //   - idle: no load
 //   - hold: hold 100,000 locks and measure their memory
+//   - keep: keep 10,000 locks with one session each, and measure the CPU time
+//   - keep-shared: the same with one session for all locks
 //   - kill: failover time after the leader is killed
 //   - freeze: failover time after the leader is suspended, which simulates a host failure
 package main

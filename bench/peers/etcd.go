@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -23,18 +24,25 @@ const (
 
 // cluster is a running etcd cluster with default settings.
 type cluster struct {
-	binary  string
-	dir     string
-	members []*exec.Cmd
+	binary     string
+	dir        string
+	members    []*exec.Cmd
+	advertised [nodes]string // addresses at which the members reach each other
 }
 
-// startEtcd starts three members on loopback.
-func startEtcd(binary string) (*cluster, error) {
+// startEtcd starts three members on loopback, with a round-trip time of rtt between them.
+func startEtcd(ctx context.Context, binary string, rtt time.Duration) (*cluster, error) {
 	dir, err := os.MkdirTemp("", "etcd-bench-")
 	if err != nil {
 		return nil, err
 	}
 	c := &cluster{binary: binary, dir: dir, members: make([]*exec.Cmd, nodes)}
+	for i := range nodes {
+		if c.advertised[i], err = startDelayRelay(ctx, peerAddr(i), rtt); err != nil {
+			c.stop()
+			return nil, err
+		}
+	}
 	for i := range nodes {
 		if err := c.startMember(i); err != nil {
 			c.stop()
@@ -48,13 +56,12 @@ func startEtcd(binary string) (*cluster, error) {
 func (c *cluster) startMember(i int) error {
 	var members []string
 	for m := range nodes {
-		members = append(members, fmt.Sprintf("e%d=http://127.0.0.1:%d", m, basePort+10*m+1))
+		members = append(members, fmt.Sprintf("e%d=http://%s", m, c.advertised[m]))
 	}
 	api := fmt.Sprintf("http://127.0.0.1:%d", basePort+10*i)
-	peer := fmt.Sprintf("http://127.0.0.1:%d", basePort+10*i+1)
 	cmd := exec.Command(c.binary, "--name", fmt.Sprintf("e%d", i), "--data-dir", filepath.Join(c.dir, strconv.Itoa(i)),
-		"--listen-client-urls", api, "--advertise-client-urls", api, "--listen-peer-urls", peer,
-		"--initial-advertise-peer-urls", peer, "--initial-cluster", strings.Join(members, ","), "--log-level", "panic")
+		"--listen-client-urls", api, "--advertise-client-urls", api, "--listen-peer-urls", "http://"+peerAddr(i),
+		"--initial-advertise-peer-urls", "http://"+c.advertised[i], "--initial-cluster", strings.Join(members, ","), "--log-level", "panic")
 	if err := cmd.Start(); err != nil {
 		return err
 	}
@@ -94,6 +101,40 @@ func (c *cluster) raftLeaderIndex(ctx context.Context) (int, error) {
 	return 0, errors.New("etcd has no leader")
 }
 
+// targetMembers returns the members to send load to: the leader, the followers, or all if via is empty.
+func (c *cluster) targetMembers(ctx context.Context, via string) ([]int, error) {
+	if via == "" {
+		return []int{0, 1, 2}, nil
+	}
+	leader, err := c.raftLeaderIndex(ctx)
+	if via == "leader" {
+		return []int{leader}, err
+	}
+	return []int{(leader + 1) % nodes, (leader + 2) % nodes}, err
+}
+
+// waitReady waits until every member reports that it is healthy.
+func (c *cluster) waitReady(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	web := &http.Client{Timeout: 5 * time.Second}
+	defer web.CloseIdleConnections()
+	for i := 0; i < nodes; sleep(ctx, 20*time.Millisecond) {
+		if err := ctx.Err(); err != nil {
+			return fmt.Errorf("member %d did not become ready: %w", i, err)
+		}
+		if resp, err := web.Get("http://" + endpoint(i) + "/health"); err == nil {
+			resp.Body.Close()
+			if resp.StatusCode == http.StatusOK {
+				i++
+			}
+		}
+	}
+	return nil
+}
+
+func peerAddr(i int) string { return fmt.Sprintf("127.0.0.1:%d", basePort+10*i+1) }
+
 func endpoint(i int) string { return fmt.Sprintf("127.0.0.1:%d", basePort+10*(i%nodes)) }
 
 func connect(i int) (*clientv3.Client, error) {
@@ -104,21 +145,21 @@ func connect(i int) (*clientv3.Client, error) {
 	})
 }
 
-// cpuAndMemoryUsage returns the cumulative CPU time and the current resident memory in bytes, summed over all members.
-func (c *cluster) cpuAndMemoryUsage() (cpu time.Duration, memory int64) {
+// cpuTime returns the total CPU time that the members have used so far.
+func (c *cluster) cpuTime() (total time.Duration) {
 	for _, m := range c.members {
-		dir := fmt.Sprintf("/proc/%d/", m.Process.Pid)
-		threads, _ := filepath.Glob(dir + "task/*/schedstat") // fails only for a malformed pattern
-		for _, t := range threads {
-			b, _ := os.ReadFile(t) // fails if the thread has exited
-			running, _, _ := strings.Cut(string(b), " ")
-			ns, _ := strconv.Atoi(running)
-			cpu += time.Duration(ns)
-		}
-		if b, err := os.ReadFile(dir + "statm"); err == nil {
+		total += processCPU(m.Process.Pid)
+	}
+	return total
+}
+
+// totalResidentBytes returns the resident memory of all members.
+func (c *cluster) totalResidentBytes() (memory int64) {
+	for _, m := range c.members {
+		if b, err := os.ReadFile(fmt.Sprintf("/proc/%d/statm", m.Process.Pid)); err == nil {
 			pages, _ := strconv.Atoi(strings.Fields(string(b))[1])
 			memory += int64(pages) * int64(os.Getpagesize())
 		}
 	}
-	return cpu, memory
+	return memory
 }

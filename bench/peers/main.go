@@ -10,7 +10,6 @@ import (
 	"os/signal"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -20,11 +19,12 @@ import (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	work := flag.String("work", "acquire", "etcd workload: acquire, fresh, renew, read, handover, idle, hold, kill or freeze")
+	work := flag.String("work", "acquire",
+		"etcd workload: acquire, fresh, renew, read, read-same, handover, idle, hold, keep, keep-shared, kill or freeze")
 	clients := flag.Int("clients", 64, "number of clients for -work")
 	s := &suite{}
 	flag.DurationVar(&s.runDuration, "for", 10*time.Second, "duration of each run")
-	flag.IntVar(&s.runsPerRow, "rounds", 5, "number of runs for each row of -results, -renewals, -short-locks and -orders")
+	flag.IntVar(&s.runsPerRow, "rounds", 5, "number of runs for each row of a throughput or latency table")
 	flag.StringVar(&s.program, "program", "", "path of the sidelock binary to measure, except for -orders; by default it is built")
 	flag.BoolVar(&s.printOnly, "print", false, "print the tables without changing the Markdown pages")
 	flag.StringVar(&s.onlyFault, "fault", "",
@@ -69,7 +69,7 @@ func (s *suite) run(ctx context.Context, selected []report, work string, clients
 		return err
 	}
 	if len(selected) == 0 {
-		m, err := s.measureEtcd(ctx, work, clients)
+		m, err := s.measureEtcd(ctx, work, scenario{clients: clients})
 		if err == nil {
 			fmt.Printf("etcd %s, %d clients: %+v\n", work, clients, m)
 		}
@@ -94,27 +94,41 @@ type measurement struct {
 	PerSecond float64 `json:"per_second"`
 	P50       float64 `json:"p50_ms"`
 	P99       float64 `json:"p99_ms"`
-	CPU       float64 `json:"nodes_cpu_us"` // all nodes, per operation (idle: per second)
-	Memory    float64 `json:"memory_bytes"` // resident, per node (hold: per lock)
-	Median    float64 `json:"median_ms"`    // failover
-	Worst     float64 `json:"worst_ms"`     // failover
+	Max       float64 `json:"max_ms"`        // sidelock only
+	ClientCPU float64 `json:"driver_cpu_us"` // in the same unit as CPU
+	CPU       float64 `json:"nodes_cpu_us"`  // all nodes, per operation (idle and keep: per second)
+	Memory    float64 `json:"memory_bytes"`  // resident, per node (hold: per lock)
+	Median    float64 `json:"median_ms"`     // failover
+	Worst     float64 `json:"worst_ms"`      // failover
 
+	LogEntries int    `json:"log_entries"` // restart
 	Count      int    `json:"count"`
 	Errors     int    `json:"errors"`
 	FirstError string `json:"first_error"` // sidelock only
 }
 
 const (
-	warmup         = time.Second
 	heldLocks      = 100_000
 	failoverTrials = 12
 )
 
-func (c *cluster) measure(ctx context.Context, name string, n int, length time.Duration) (measurement, error) {
+// scenario is the load and the network with which a workload runs.
+type scenario struct {
+	clients int
+	rate    int           // operations per second; 0 means closed loop
+	via     string        // "leader" or "follower"; empty means all nodes
+	rtt     time.Duration // between the nodes
+}
+
+// warmupFor returns the length of the warmup before a run of the given length.
+func warmupFor(length time.Duration) time.Duration { return min(time.Second, length/5) }
+
+func (c *cluster) measure(ctx context.Context, name string, sc scenario, members []int, length time.Duration) (measurement, error) {
+	n := sc.clients
 	// As in an application, and as with sidelock's Go client, all callers of one member share a client.
-	conns := make([]*clientv3.Client, min(n, nodes))
+	conns := make([]*clientv3.Client, min(n, len(members)))
 	for i := range conns {
-		conn, err := connect(i)
+		conn, err := connect(members[i])
 		if err != nil {
 			return measurement{}, err
 		}
@@ -123,17 +137,21 @@ func (c *cluster) measure(ctx context.Context, name string, n int, length time.D
 	}
 	clients := make([]*client, n)
 	for i := range clients {
-		clients[i] = &client{Client: conns[i%nodes], number: i, clientCount: n}
+		clients[i] = &client{Client: conns[i%len(conns)], number: i, clientCount: n}
 	}
 	switch w, ok := workloads[name]; {
 	case ok:
-		return c.measureLoad(ctx, w, clients, length)
+		return c.measureLoad(ctx, w, clients, sc, length)
+	case name == "keep":
+		return c.measureKeep(ctx, clients, keptLocks)
+	case name == "keep-shared":
+		return c.measureKeep(ctx, clients, 1)
 	case name == "idle":
 		return c.measureIdle(ctx, length), nil
 	case name == "hold":
-		_, before := c.cpuAndMemoryUsage()
+		before := c.totalResidentBytes()
 		err := holdLocks(ctx, clients, heldLocks)
-		_, after := c.cpuAndMemoryUsage()
+		after := c.totalResidentBytes()
 		return measurement{Memory: float64(after-before) / nodes / heldLocks}, err
 	case name == "kill", name == "freeze":
 		return c.measureFailover(ctx, name == "freeze")
@@ -146,10 +164,10 @@ func (c *cluster) measure(ctx context.Context, name string, n int, length time.D
 const idleWarmup = 10 * time.Second
 
 func (c *cluster) measureIdle(ctx context.Context, length time.Duration) measurement {
-	sleepContext(ctx, idleWarmup)
-	before, _ := c.cpuAndMemoryUsage()
-	sleepContext(ctx, length)
-	after, memory := c.cpuAndMemoryUsage()
+	sleep(ctx, idleWarmup)
+	before := c.cpuTime()
+	sleep(ctx, length)
+	after, memory := c.cpuTime(), c.totalResidentBytes()
 	return measurement{
 		CPU:    float64((after - before).Microseconds()) / length.Seconds(),
 		Memory: float64(memory) / nodes,
@@ -165,7 +183,7 @@ const (
 func (c *cluster) measureFailover(ctx context.Context, freeze bool) (measurement, error) {
 	var gaps []time.Duration
 	for i := range failoverTrials {
-		sleepContext(ctx, faultInterval+rand.N(faultJitter))
+		sleep(ctx, faultInterval+rand.N(faultJitter))
 		gap, err := c.failLeader(ctx, i, freeze)
 		if err != nil {
 			return measurement{}, err
@@ -176,8 +194,8 @@ func (c *cluster) measureFailover(ctx context.Context, freeze bool) (measurement
 	return measurement{Median: millis(gaps[failoverTrials/2]), Worst: millis(gaps[failoverTrials-1])}, nil
 }
 
-// measureLoad runs a workload in a closed loop. After a warmup, it measures for the given length of time.
-func (c *cluster) measureLoad(ctx context.Context, w workload, clients []*client, length time.Duration) (measurement, error) {
+// measureLoad runs a workload for the given length of time after a warmup. It fails if any request fails.
+func (c *cluster) measureLoad(ctx context.Context, w workload, clients []*client, sc scenario, length time.Duration) (measurement, error) {
 	if w.prepare != nil {
 		if err := forEachClient(clients, func(cl *client) error { return w.prepare(ctx, cl) }); err != nil {
 			return measurement{}, fmt.Errorf("prepare: %w", err)
@@ -185,57 +203,30 @@ func (c *cluster) measureLoad(ctx context.Context, w workload, clients []*client
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	var counting atomic.Bool
-	var failed atomic.Int64
-	samples := make([][]time.Duration, len(clients))
-	var wg sync.WaitGroup
-	for i, cl := range clients {
-		wg.Go(func() {
-			for ctx.Err() == nil {
-				switch took, err := w.step(ctx, cl); {
-				case !counting.Load():
-				case err != nil:
-					failed.Add(1)
-				default:
-					samples[i] = append(samples[i], took)
-				}
-			}
-		})
+	// etcd's client retries indefinitely. A deadline would add a header and a timer to each request.
+	defer time.AfterFunc(length+time.Minute, cancel).Stop()
+	stats := loadGenerator{
+		clients: len(clients), rate: sc.rate, warmup: warmupFor(length), duration: length, nodeCPU: c.cpuTime,
+		step: func(i int) (time.Duration, error) { return w.step(ctx, clients[i]) },
+	}.run(ctx)
+	n := len(stats.latencies)
+	if stats.errors > 0 {
+		return measurement{}, fmt.Errorf("%d requests failed, first: %w", stats.errors, stats.firstErr)
 	}
-	sleepContext(ctx, warmup)
-	before, _ := c.cpuAndMemoryUsage()
-	start := time.Now()
-	counting.Store(true)
-	sleepContext(ctx, length)
-	counting.Store(false)
-	took := time.Since(start)
-	after, _ := c.cpuAndMemoryUsage()
-	cancel()
-	wg.Wait()
-	latencies := slices.Concat(samples...)
-	if len(latencies) == 0 || int(failed.Load())*100 > len(latencies) {
-		return measurement{}, fmt.Errorf("%d requests succeeded and %d failed", len(latencies), failed.Load())
+	if n == 0 {
+		return measurement{}, errors.New("no request started during the run")
 	}
-	slices.Sort(latencies)
-	n := len(latencies)
 	return measurement{
-		PerSecond: float64(n) / took.Seconds(),
-		P50:       millis(latencies[n/2]),
-		P99:       millis(latencies[n*99/100]),
-		CPU:       float64((after - before).Microseconds()) / float64(n),
+		PerSecond: float64(n) / stats.elapsed.Seconds(),
+		P50:       millis(stats.latencies[n/2]),
+		P99:       millis(stats.latencies[n*99/100]),
+		CPU:       float64(stats.nodeCPU.Microseconds()) / float64(n),
+		ClientCPU: float64(stats.driverCPU.Microseconds()) / float64(n),
 		Count:     n,
-		Errors:    int(failed.Load()),
-	}, nil
+	}, errors.Join(ctx.Err(), stats.checkDelay(sc.rtt))
 }
 
 func millis(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
-
-func sleepContext(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
-}
 
 func forEachClient(clients []*client, do func(*client) error) error {
 	errs := make([]error, len(clients))
@@ -245,4 +236,16 @@ func forEachClient(clients []*client, do func(*client) error) error {
 	}
 	wg.Wait()
 	return errors.Join(errs...)
+}
+
+// forEachNumber divides the numbers below n among the clients, which run concurrently.
+func forEachNumber(clients []*client, n int, do func(*client, int) error) error {
+	return forEachClient(clients, func(c *client) error {
+		for i := c.number; i < n; i += len(clients) {
+			if err := do(c, i); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
 }

@@ -19,7 +19,12 @@ type report struct {
 var reports = []report{
 	{"failover", "regenerate the failover table of bench/RESULTS.md", (*suite).writeFailoverReport},
 	{"results", "regenerate the table of lock throughput in bench/RESULTS.md", (*suite).writeLockComparison},
-	{"renewals", "regenerate the table of renewals and reads in bench/RESULTS.md", (*suite).writeRenewalComparison},
+	{"renewals", "regenerate the table of individual renewals in bench/RESULTS.md", (*suite).writeRenewalComparison},
+	{"reads", "regenerate the table of reads in bench/RESULTS.md", (*suite).writeReadComparison},
+	{"keep", "regenerate the table of the cost of keeping locks in bench/RESULTS.md", (*suite).writeKeepReport},
+	{"fixed-rates", "regenerate the table of latencies at fixed rates in bench/RESULTS.md", (*suite).writeFixedRateReport},
+	{"delay", "regenerate the table of latencies with network delay in bench/RESULTS.md", (*suite).writeDelayReport},
+	{"restarts", "regenerate the table of restart times in bench/RESULTS.md", (*suite).writeRestartReport},
 	{"resources", "regenerate the resource usage table of bench/RESULTS.md", (*suite).writeResourceUsage},
 	{"short-locks", "regenerate the table of client types in bench/RESULTS.md", (*suite).writeShortLocksReport},
 	{"orders", "regenerate the orders table of bench/RESULTS.md", (*suite).writeOrdersReport},
@@ -50,7 +55,7 @@ func (s *suite) measureFailovers(ctx context.Context, faults ...string) (*table,
 			}
 			t.addRow(faultTitles[fault], via.title, formatWithUnit(m.Median, "ms"), formatWithUnit(m.Worst, "ms"))
 		}
-		m, err := s.measureEtcd(ctx, fault, 0)
+		m, err := s.measureEtcd(ctx, fault, scenario{})
 		if err != nil {
 			return nil, err
 		}

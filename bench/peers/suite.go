@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"time"
 )
@@ -23,7 +25,12 @@ type suite struct {
 }
 
 // build builds sidelock, the benchmark in the parent directory, and etcd.
-func (s *suite) build(ctx context.Context) error {
+func (s *suite) build(ctx context.Context) (err error) {
+	if s.program != "" { // the benchmark runs in another directory
+		if s.program, err = filepath.Abs(s.program); err != nil {
+			return err
+		}
+	}
 	for _, b := range []struct{ name, module, pkg string }{
 		{"sidelock", "../..", "."},
 		{"bench", "../..", "./bench"},
@@ -34,7 +41,7 @@ func (s *suite) build(ctx context.Context) error {
 		}
 		cmd := exec.CommandContext(ctx, "go", "build", "-o", filepath.Join(s.binDir, b.name), b.pkg)
 		cmd.Dir = b.module
-		cmd.Env = append(os.Environ(), "CGO_ENABLED=0") // as in both projects' release builds
+		cmd.Env = append([]string{"CGO_ENABLED=0"}, os.Environ()...) // by default, as in both projects' release builds
 		if out, err := cmd.CombinedOutput(); err != nil {
 			return fmt.Errorf("build %s: %w: %s", b.name, err, out)
 		}
@@ -47,11 +54,12 @@ func (s *suite) benchCommand(ctx context.Context, args ...string) *exec.Cmd {
 	args = append([]string{"-json", "-program", cmp.Or(s.program, filepath.Join(s.binDir, "sidelock"))}, args...)
 	cmd := exec.CommandContext(ctx, filepath.Join(s.binDir, "bench"), args...)
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // lets it stop its nodes
+	cmd.Dir = "../.."
 	cmd.Stderr = os.Stderr
 	return cmd
 }
 
-// runBench runs sidelock's benchmark and returns its only result. It fails if more than 1% of the requests failed,
+// runBench runs sidelock's benchmark and returns its only result. It fails if any request failed,
 // because the percentiles cover only successful requests.
 func (s *suite) runBench(ctx context.Context, args ...string) (m measurement, err error) {
 	out, err := s.benchCommand(ctx, args...).Output()
@@ -61,7 +69,7 @@ func (s *suite) runBench(ctx context.Context, args ...string) (m measurement, er
 	if err := json.Unmarshal(out, &m); err != nil {
 		return m, fmt.Errorf("bench %v: parse %q: %w", args, out, err)
 	}
-	if m.Errors*100 > m.Count {
+	if m.Errors > 0 {
 		return m, fmt.Errorf("bench %v: %d requests failed, first: %s", args, m.Errors, m.FirstError)
 	}
 	return m, nil
@@ -69,7 +77,8 @@ func (s *suite) runBench(ctx context.Context, args ...string) (m measurement, er
 
 // measureSidelock runs one workload against sidelock.
 func (s *suite) measureSidelock(ctx context.Context, work string, clients int, extraFlags ...string) (measurement, error) {
-	args := []string{"-work", work, "-clients", strconv.Itoa(clients), "-for", s.runDuration.String(), "-warmup", warmup.String()}
+	args := []string{"-work", work, "-clients", strconv.Itoa(clients), "-for", s.runDuration.String(),
+		"-warmup", warmupFor(s.runDuration).String()}
 	if work == "hold" {
 		args = append(args, "-leases", strconv.Itoa(heldLocks))
 	}
@@ -77,23 +86,36 @@ func (s *suite) measureSidelock(ctx context.Context, work string, clients int, e
 }
 
 // measureEtcd runs one workload against etcd.
-func (s *suite) measureEtcd(ctx context.Context, work string, clients int) (measurement, error) {
-	c, err := startEtcd(filepath.Join(s.binDir, "etcd"))
+func (s *suite) measureEtcd(ctx context.Context, work string, sc scenario) (measurement, error) {
+	ctx, stopRelays := context.WithCancel(ctx)
+	defer stopRelays()
+	c, err := startEtcd(ctx, filepath.Join(s.binDir, "etcd"), sc.rtt)
 	if err != nil {
 		return measurement{}, err
 	}
 	defer c.stop()
-	m, err := c.measure(ctx, work, clients, s.runDuration)
+	if err := c.waitReady(ctx); err != nil {
+		return measurement{}, err
+	}
+	members, err := c.targetMembers(ctx, sc.via)
+	if err != nil {
+		return measurement{}, err
+	}
+	m, err := c.measure(ctx, work, sc, members, s.runDuration)
 	if err != nil {
 		return m, fmt.Errorf("etcd %s: %w", work, err)
 	}
-	return m, nil
+	current, err := c.targetMembers(ctx, sc.via)
+	if err == nil && !slices.Equal(current, members) {
+		err = errors.New("etcd's leader changed during the run")
+	}
+	return m, err
 }
 
 // measureBoth runs one workload against sidelock and then against etcd.
 func (s *suite) measureBoth(ctx context.Context, work string, clients int) (sidelock, etcd measurement, err error) {
 	if sidelock, err = s.measureSidelock(ctx, work, clients); err == nil {
-		etcd, err = s.measureEtcd(ctx, work, clients)
+		etcd, err = s.measureEtcd(ctx, work, scenario{clients: clients})
 	}
 	return sidelock, etcd, err
 }

@@ -31,11 +31,12 @@ type workload struct {
 }
 
 var workloads = map[string]workload{
-	"acquire":  {grantLease, acquire},
-	"fresh":    {nil, acquireWithNewLease},
-	"renew":    {grantManyLeases, renew},
-	"read":     {put, read},
-	"handover": {createMutex, lockAndUnlock},
+	"acquire":   {grantLease, acquire},
+	"fresh":     {nil, acquireWithNewLease},
+	"renew":     {grantManyLeases, renew},
+	"read":      {put, readOwnKey},
+	"read-same": {put, readFirstKey},
+	"handover":  {createMutex, lockAndUnlock},
 }
 
 func grantLease(ctx context.Context, c *client) error {
@@ -57,7 +58,9 @@ func acquire(ctx context.Context, c *client) (time.Duration, error) {
 	return took, err
 }
 
-func (c *client) key() string { return fmt.Sprintf("own-%d-%d", c.clientCount, c.number) }
+func (c *client) key() string { return c.keyOf(c.number) }
+
+func (c *client) keyOf(number int) string { return fmt.Sprintf("own-%d-%d", c.clientCount, number) }
 
 // putIfAbsent creates key, or returns an error if it already exists.
 func putIfAbsent(ctx context.Context, c *clientv3.Client, key string, lease clientv3.LeaseID) error {
@@ -106,9 +109,18 @@ func put(ctx context.Context, c *client) error {
 	return err
 }
 
-func read(ctx context.Context, c *client) (time.Duration, error) {
+func readOwnKey(ctx context.Context, c *client) (time.Duration, error) { return read(ctx, c, c.key()) }
+
+func readFirstKey(ctx context.Context, c *client) (time.Duration, error) {
+	return read(ctx, c, c.keyOf(0))
+}
+
+func read(ctx context.Context, c *client, key string) (time.Duration, error) {
 	start := time.Now()
-	_, err := c.Get(ctx, c.key())
+	r, err := c.Get(ctx, key)
+	if err == nil && len(r.Kvs) == 0 {
+		err = fmt.Errorf("key %s does not exist", key)
+	}
 	return time.Since(start), err
 }
 
@@ -182,16 +194,11 @@ func (c *cluster) failLeader(ctx context.Context, trial int, freeze bool) (time.
 
 // holdLocks creates n leases with one key each.
 func holdLocks(ctx context.Context, clients []*client, n int) error {
-	return forEachClient(clients, func(c *client) error {
-		for i := c.number; i < n; i += c.clientCount {
-			l, err := c.Grant(ctx, 3600)
-			if err == nil {
-				err = putIfAbsent(ctx, c.Client, fmt.Sprintf("held-%d", i), l.ID)
-			}
-			if err != nil {
-				return err
-			}
+	return forEachNumber(clients, n, func(c *client, i int) error {
+		l, err := c.Grant(ctx, 3600)
+		if err != nil {
+			return err
 		}
-		return nil
+		return putIfAbsent(ctx, c.Client, fmt.Sprintf("held-%d", i), l.ID)
 	})
 }
