@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"io"
 	"net/http"
 	"runtime"
@@ -67,6 +68,7 @@ type pipelinedRead struct {
 // getResource reads a lock or an election, which field selects from a pipelined response. Concurrent callers may get the
 // same result, so they must copy whatever they pass on to the application.
 func getResource[T any](ctx context.Context, c *Client, t readTarget, field func(*api.PipelineGetResponse) *T) (*T, error) {
+	addrs := c.balancer.addrs.Load()
 	var read *pipelinedRead
 	if ctx.Err() == nil && api.IsValidName(t.Name) {
 		read = c.readManager.enqueue(t, c.balancer)
@@ -78,6 +80,9 @@ func getResource[T any](ctx context.Context, c *Client, t readTarget, field func
 				return result, nil
 			}
 		case <-ctx.Done(): // doWithRetries returns the error without sending anything
+			if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+				c.balancer.rotateAddrs(addrs) // as after a plain request, so that the next read avoids a hung sidecar
+			}
 		}
 	}
 	r := newRequest("get", http.MethodGet, t.Kind, t.Name)

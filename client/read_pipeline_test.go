@@ -206,6 +206,24 @@ func TestReadPipeline_ClientFailsOver_Reconnects(t *testing.T) {
 	})
 }
 
+func TestReadPipeline_DeadlineExceeded_FailsOverLikePlainRequest(t *testing.T) {
+	runWithReadSidecar(t, func(t *testing.T, s *readSidecar) {
+		s.client.balancer.addrs.Store(&[]string{"10.0.0.1", "10.0.0.2"})
+		s.read(readsBeforePipeline, 0)
+		s.beforeRespond.Store(new(func() { time.Sleep(readPipelineTimeout / 2) }))
+		ctx, cancel := context.WithTimeout(background, readPipelineTimeout/5)
+		defer cancel()
+		if _, err := s.client.GetElection(ctx, "a"); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("got %v, want %v", err, context.DeadlineExceeded)
+		}
+		if addr := (*s.client.balancer.addrs.Load())[0]; addr != "10.0.0.2" {
+			t.Errorf("the client still uses %s", addr)
+		}
+		s.read(1, readPipelineTimeout)
+		s.wantCounts(11, 1, 1, 1)
+	})
+}
+
 func TestReadPipeline_Unsupported_DelaysNoReadAndBacksOff(t *testing.T) {
 	for name, proxy := range map[string]http.HandlerFunc{
 		"rejected": http.NotFound,
