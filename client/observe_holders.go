@@ -13,15 +13,10 @@ import (
 	"github.com/sidelock/sidelock/api"
 )
 
-// The client cannot distinguish a sidecar that hangs from a lock that does not change until its request times out. The
-// sum of these two timeouts is therefore how long [Client.ObserveHolders] can take to notice an outage.
-const (
-	// holdersPollTimeout is the wait parameter of a request that blocks until a lock changes.
-	holdersPollTimeout = 3 * time.Second
-	// holdersResponseTimeout is how long the sidecar then has to respond. It exceeds the 5 s after which a sidecar
-	// without a quorum responds with an error that explains the outage.
-	holdersResponseTimeout = 7 * time.Second
-)
+// holdersPollTimeout is the wait parameter of a request that blocks until a lock changes. The client cannot distinguish a
+// sidecar that hangs from a lock that does not change, so [Client.ObserveHolders] can take this long plus
+// readResponseTimeout to notice an outage.
+const holdersPollTimeout = 3 * time.Second
 
 // GetHolders returns the current holders of a lock, in the order in which they acquired it. Unlike
 // [Client.ObserveHolders], it omits holders whose grant was revoked. The holders may have changed by the time the call
@@ -99,7 +94,7 @@ func isSameGrant(a, b api.Holder) bool { return a.Token == b.Token && a.EndReaso
 func (c *Client) pollLock(ctx context.Context, name string) iter.Seq2[*api.Lock, error] {
 	return func(yield func(*api.Lock, error) bool) {
 		r := newRequest("observe", http.MethodGet, KindLock, name)
-		r.timeout = holdersResponseTimeout
+		r.timeout = readResponseTimeout
 		for failures, inOutage := 0, false; ctx.Err() == nil; {
 			start := c.now()
 			l := new(api.Lock)

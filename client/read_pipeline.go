@@ -86,6 +86,7 @@ func getResource[T any](ctx context.Context, c *Client, t readTarget, field func
 		}
 	}
 	r := newRequest("get", http.MethodGet, t.Kind, t.Name)
+	r.timeout = readResponseTimeout
 	result := new(T)
 	if err := c.doWithRetries(ctx, &r, result, c.retryTimeout); err != nil {
 		return nil, err

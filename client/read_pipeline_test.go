@@ -282,3 +282,18 @@ func TestReadPipeline_RealSidecar_UsesOwnConnection(t *testing.T) {
 		t.Errorf("opened %d pipelines for holds and %d for reads, want both", holds, reads)
 	}
 }
+
+func TestGetElection_SidecarHangs_RetriesWithinDefaultTimeout(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, fake *fakeSidecar) {
+		var hung atomic.Bool
+		fake.Server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if !hung.Swap(true) {
+				<-r.Context().Done()
+			}
+			new(readSidecar).serveGet(w, r)
+		})
+		if _, err := fake.newClient().GetElection(background, "a"); err != nil {
+			t.Error(err)
+		}
+	})
+}
