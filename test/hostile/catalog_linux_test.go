@@ -56,7 +56,7 @@ var catalog = []behavior{
 	{"pipelines of refusals that nobody reads", heavyClients, false, always(pipeline(0, "")),
 		flood(chunk(50, `"op":"acquire","name":"`+semaphore+`","limit":16`))},
 	{"read pipelines", heavyClients, false, always(readPipeline + chunk(1000, `"op":"get","name":"`+heldLock+`"`) + "0\r\n\r\n"), readAll},
-	{"read pipelines that nobody reads", heavyClients, false, always(readPipeline), flood(chunk(50, `"op":"get","name":"`+semaphore+`"`))},
+	{"unread read pipelines", heavyClients, false, always(readPipeline), flood(chunk(50, `"op":"get","name":"`+semaphore+`"`))},
 
 	// Large responses.
 	{"lists", heavyClients, false, always(get("/v1/locks?page_size=1000")), readAll},
