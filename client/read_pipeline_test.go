@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"strings"
 	"sync/atomic"
@@ -283,16 +284,25 @@ func TestReadPipeline_RealSidecar_UsesOwnConnection(t *testing.T) {
 	}
 }
 
-func TestGetElection_SidecarHangs_RetriesWithinDefaultTimeout(t *testing.T) {
+func TestGetElection_FirstSidecarHangs_FailsOverWithinDefaultTimeout(t *testing.T) {
 	runWithFakeSidecar(t, func(t *testing.T, fake *fakeSidecar) {
-		var hung atomic.Bool
-		fake.Server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if !hung.Swap(true) {
-				<-r.Context().Done()
+		fake.Server.Handler = http.HandlerFunc(new(readSidecar).serveGet)
+		c, err := New("http://locks.example.com")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		var hung atomic.Value
+		c.balancer.lookupHost = newTestBalancer("").lookupHost
+		c.balancer.dialAddr = func(ctx context.Context, network, addr string) (net.Conn, error) {
+			if hung.CompareAndSwap(nil, addr); hung.Load() != addr {
+				return fake.Dial(ctx, network, addr)
 			}
-			new(readSidecar).serveGet(w, r)
-		})
-		if _, err := fake.newClient().GetElection(background, "a"); err != nil {
+			conn, peer := net.Pipe()
+			go func() { _, _ = io.Copy(io.Discard, peer) }()
+			return conn, nil
+		}
+		if _, err := c.GetElection(background, "a"); err != nil {
 			t.Error(err)
 		}
 	})
