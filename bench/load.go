@@ -89,10 +89,11 @@ func (g loadGenerator) runClient(ctx context.Context, client int, start time.Tim
 	return s
 }
 
-// The cost of keeping locks is measured for one TTL, so a lock that is not renewed expires before the end.
 const (
 	keepTTL    = 15 * time.Second // the default of sidelock's clients
 	keepWarmup = 3 * time.Second
+	// keepDuration covers a whole number of bursts of renewals: one every 5 s for sidelock, and every 5.5 s for etcd.
+	keepDuration = 55 * time.Second
 )
 
 // measureKeepCPU returns the CPU time that the nodes and a client use, in microseconds per second. The arguments return
@@ -100,8 +101,8 @@ const (
 func measureKeepCPU(ctx context.Context, nodeCPU, clientCPU func() time.Duration) (nodes, client float64) {
 	sleep(ctx, keepWarmup)
 	nodesBefore, clientBefore := nodeCPU(), clientCPU()
-	sleep(ctx, keepTTL)
-	perSecond := func(d time.Duration) float64 { return float64(d.Microseconds()) / keepTTL.Seconds() }
+	sleep(ctx, keepDuration)
+	perSecond := func(d time.Duration) float64 { return float64(d.Microseconds()) / keepDuration.Seconds() }
 	return perSecond(nodeCPU() - nodesBefore), perSecond(clientCPU() - clientBefore)
 }
 

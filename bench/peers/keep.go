@@ -32,7 +32,7 @@ func (s *suite) writeKeepReport(ctx context.Context) error {
 		t.addRow(c.title, fmt.Sprintf("%.0f ms/s", m.CPU/1000), fmt.Sprintf("%.0f ms/s", m.ClientCPU/1000))
 	}
 	return s.replaceResultsBlock("keep", fmt.Sprintf(
-		"%s\nEach row is the mean over one run of %v. The version of etcd is %s.\n", t, keepTTL, etcdVersion()))
+		"%s\nEach row is the mean over one run of %v. The version of etcd is %s.\n", t, keepDuration, etcdVersion()))
 }
 
 // measureKeep measures the CPU time per second that etcd and its client need to keep keptLocks keys, which are spread
