@@ -116,8 +116,8 @@ func (v *leaderVerifier) recordAck(peer raft.ServerID, term, number uint64) {
 
 // isConfirmedBy reports whether the sender of a read is all the confirmation that this read needs.
 func (v *leaderVerifier) isConfirmedBy(from ReadSender) bool {
-	confirmed := func(id raft.ServerID) bool { return id == from.ID && from.Term == v.term }
-	return isQuorum(v.sender.servers(), v.self, confirmed) && v.sender.isLeaderInTerm(v.term)
+	confirmed := func(id raft.ServerID) bool { return id == from.ID }
+	return from.Term == v.term && isQuorum(v.sender.servers(), v.self, confirmed) && v.sender.isLeaderInTerm(v.term)
 }
 
 // verify waits until a quorum of voters has confirmed this node's leadership, and then returns nil. Only a verification
