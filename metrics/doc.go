@@ -20,5 +20,5 @@
 //
 // Clients cannot choose label values: owners and lease IDs are never labels, and resource names are labels only if an
 // operator has selected them (see [New]). The exception is the round series, which are labeled by lock name;
-// see [MaxOverdueJobs].
+// see [MaxJobs].
 package metrics

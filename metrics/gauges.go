@@ -74,8 +74,8 @@ type Gauges struct {
 	Leaderships    map[string]bool        // whether a candidate on this node leads, by listed name
 	LockAges       map[string]float64     // in seconds, by listed name
 	Resources      []Resource             // resources selected for their own series
-	Rounds         []Round                // up to MaxOverdueJobs overdue jobs, and MaxOnTimeJobs others
-	// OmittedOverdueJobs counts the overdue jobs that are not in Rounds, by API key prefix.
+	Rounds         []Round                // see MaxJobs
+	// OmittedOverdueJobs counts the overdue jobs that are not in Rounds, by the name of their API key.
 	OmittedOverdueJobs map[string]int
 }
 
@@ -158,10 +158,10 @@ func (gc gaugeCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 	emitHoldersAndWaiters(emit, &g)
 	emitRounds(emit, g.Rounds)
-	for prefix, count := range g.OmittedOverdueJobs {
-		emit("round_overdue_omitted_jobs", float64(count), prometheus.Labels{"prefix": prefix},
-			"Overdue jobs that have no round series because there are too many, by the longest API key prefix that "+
-				"covers them."+helpSuffixMax)
+	for key, count := range g.OmittedOverdueJobs {
+		emit("round_overdue_omitted_jobs", float64(count), prometheus.Labels{"api_key": key},
+			"Overdue jobs that have no round series because there are too many, by the name of the API key that first "+
+				"ran them."+helpSuffixMax)
 	}
 }
 

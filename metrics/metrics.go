@@ -37,11 +37,9 @@ type Metrics struct {
 // this many names and prefixes.
 const MaxLabeledResources = 100
 
-// These limits bound the number of jobs that have the round series, because clients choose the names of jobs.
-const (
-	MaxOverdueJobs = 1000 // further ones are counted in [Gauges.OmittedOverdueJobs]
-	MaxOnTimeJobs  = 1000
-)
+// MaxJobs bounds the round series, because clients choose the names of jobs. This many overdue jobs have them, and as
+// many others. Further overdue jobs are counted in [Gauges.OmittedOverdueJobs].
+const MaxJobs = 1000
 
 // New creates the metrics and registers them with reg, along with the Go runtime and process collectors. The versions
 // map provides the labels of sidelock_build_info. The names argument lists the locks and elections that get their own

@@ -2,13 +2,10 @@ package server
 
 import (
 	"cmp"
-	"context"
-	"slices"
 	"time"
 
 	"github.com/sidelock/sidelock/httpapi"
 	"github.com/sidelock/sidelock/httpapi/admission"
-	"github.com/sidelock/sidelock/httpapi/keys"
 	"github.com/sidelock/sidelock/httpapi/limits"
 	"github.com/sidelock/sidelock/internal/alarm"
 	"github.com/sidelock/sidelock/internal/peer/mtls"
@@ -16,7 +13,6 @@ import (
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/metrics"
 	"github.com/sidelock/sidelock/raftnode"
-	"github.com/sidelock/sidelock/raftnode/locks"
 	"github.com/sidelock/sidelock/server/config"
 )
 
@@ -28,7 +24,6 @@ type gaugeSource struct {
 	maxConns        int // limit on client connections
 	cfg             config.Serve
 	certExpiries    func() []mtls.CertExpiry
-	keyring         *keys.Keyring // nil without API keys
 }
 
 func (g gaugeSource) read() metrics.Gauges {
@@ -75,9 +70,9 @@ func (g gaugeSource) read() metrics.Gauges {
 		FilesystemSizeBytes:      metrics.UnknownValue,
 		AuditRecordsDropped:      metrics.UnknownValue,
 	}
-	out.Rounds, out.OmittedOverdueJobs = selectRoundGauges(g.lockRoundGauges(time.Now()), g.keyring.Prefixes())
 	if staleness >= 0 {
 		out.HasState, out.ReplicaStaleness = true, staleness.Seconds()
+		g.addJobs(&out, time.Now())
 	}
 	g.addHoldersAndWaiters(&out)
 	if g.cfg.AuditRecordsDropped != nil {
@@ -160,29 +155,13 @@ func countNodesByRole(st raftnode.Status) map[string]int {
 	return count
 }
 
-// lockRoundGauges returns the rounds of all jobs, read from the local replica. It returns nil on a proxy.
-func (g gaugeSource) lockRoundGauges(now time.Time) []metrics.Round {
-	var rounds []metrics.Round
-	q := lease.Query{
-		Type:           lease.QueryList,
-		Kind:           lease.KindLock,
-		PageSize:       lease.MaxListLimit,
-		OnlyWithRounds: true,
+// addJobs adds the round series, from the local replica.
+func (g gaugeSource) addJobs(out *metrics.Gauges, now time.Time) {
+	jobs := g.node.SelectJobs(now, metrics.MaxJobs)
+	for lock, round := range jobs.Rounds {
+		out.Rounds = append(out.Rounds, toRoundGauge(lock, round, now))
 	}
-	for {
-		page, _, err := g.node.Query(context.Background(), q, locks.Local)
-		if err != nil {
-			return nil
-		}
-		for i := range page.Resources {
-			if lock := &page.Resources[i]; lock.Round != nil { // nil if no round has run yet
-				rounds = append(rounds, toRoundGauge(lock.Name, lock.Round, now))
-			}
-		}
-		if q.StartAfter = page.NextPageCursor; q.StartAfter == "" {
-			return rounds
-		}
-	}
+	out.OmittedOverdueJobs = jobs.OmittedOverdue
 }
 
 func toRoundGauge(lock string, r *lease.Round, now time.Time) metrics.Round {
@@ -204,56 +183,4 @@ func toRoundGauge(lock string, r *lease.Round, now time.Time) metrics.Round {
 		LastSuccessAt:     seconds(r.LastSuccessAt),
 		OverdueSeconds:    seconds(overdue),
 	}
-}
-
-// selectRoundGauges returns the jobs to export and, for each API key prefix that has jobs, the number of overdue jobs
-// that did not fit. It prefers the jobs that have been overdue the longest, so that new failures under a prefix do not
-// resolve its alerts. Among the other jobs, it prefers those that expect another round.
-func selectRoundGauges(rounds []metrics.Round, prefixes keys.PrefixSet) (selected []metrics.Round, omitted map[string]int) {
-	omitted = map[string]int{}
-	var overdue, recurring, others []rankedJob
-	for i := range rounds {
-		job := rankedJob{round: &rounds[i], prefix: prefixes.LongestMatch(rounds[i].LockName)}
-		omitted[job.prefix] = 0
-		switch {
-		case job.round.OverdueSeconds > 0:
-			overdue = append(overdue, job)
-		case job.round.NextStartDeadline != 0:
-			recurring = append(recurring, job)
-		default:
-			others = append(others, job)
-		}
-	}
-	slices.SortStableFunc(overdue, func(a, b rankedJob) int {
-		return cmp.Compare(b.round.OverdueSeconds, a.round.OverdueSeconds)
-	})
-	overdue, excess := takeFairly(overdue, metrics.MaxOverdueJobs)
-	for _, job := range excess {
-		omitted[job.prefix]++
-	}
-	onTime, _ := takeFairly(slices.Concat(recurring, others), metrics.MaxOnTimeJobs)
-	for _, job := range slices.Concat(overdue, onTime) {
-		selected = append(selected, *job.round)
-	}
-	return selected, omitted
-}
-
-// rankedJob is a job that competes for the round series.
-type rankedJob struct {
-	round  *metrics.Round
-	prefix string // the longest API key prefix that covers the job
-	rank   int    // number of jobs with the same prefix that are preferred to it
-}
-
-// takeFairly takes up to limit jobs, round-robin across their prefixes, so that one API key cannot crowd out the jobs
-// of another (max-min fairness). Within a prefix, earlier jobs come first. It reorders jobs.
-func takeFairly(jobs []rankedJob, limit int) (taken, excess []rankedJob) {
-	counts := map[string]int{}
-	for i, job := range jobs {
-		jobs[i].rank = counts[job.prefix]
-		counts[job.prefix]++
-	}
-	slices.SortStableFunc(jobs, func(a, b rankedJob) int { return cmp.Compare(a.rank, b.rank) })
-	limit = min(limit, len(jobs))
-	return jobs[:limit], jobs[limit:]
 }

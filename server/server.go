@@ -110,7 +110,7 @@ func Serve(ctx context.Context, cfg config.Serve, log *slog.Logger) error {
 	})
 	clients := limits.NewConnLimiter(budget.ClientConns, log)
 	clients.Alarms = cfg.Alarms
-	recorder.SetGaugeSource(gaugeSource{node, api, clients, budget.ClientConns, cfg, expiries, keys}.read)
+	recorder.SetGaugeSource(gaugeSource{node, api, clients, budget.ClientConns, cfg, expiries}.read)
 	f := httpFrontend{cfg: cfg, log: log, api: api, keys: keys, cert: cert, stopNode: stop}
 	url, err := f.listenAndServe(node.ProxyEventListener(), clients, budget)
 	if err == nil {

@@ -73,16 +73,16 @@ tests:
   - name: more jobs are overdue than have series
     interval: 5m
     input_series:
-      - {series: 'sidelock_round_overdue_omitted_jobs{job="sidelock", instance="a", prefix="web"}', values: '0 40x10'}
-      - {series: 'sidelock_round_overdue_omitted_jobs{job="sidelock", instance="a", prefix="pay"}', values: '0x11'}
+      - {series: 'sidelock_round_overdue_omitted_jobs{job="sidelock", instance="a", api_key="web"}', values: '0 40x10'}
+      - {series: 'sidelock_round_overdue_omitted_jobs{job="sidelock", instance="a", api_key="pay"}', values: '0x11'}
     alert_rule_test:
       - {alertname: SidelockTooManyOverdueJobs, eval_time: 15m, exp_alerts: []}
       - alertname: SidelockTooManyOverdueJobs
         eval_time: 30m
         exp_alerts:
-          - exp_labels: {severity: warning, job: sidelock, prefix: web}
+          - exp_labels: {severity: warning, job: sidelock, api_key: web}
             exp_annotations:
-              summary: "sidelock: 40 more jobs with the prefix web are overdue"
+              summary: "sidelock: 40 more jobs of the API key web are overdue"
               description: "Too many jobs are overdue for each to have an alert. `sidelock jobs` lists them all."
               runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelocktoomanyoverduejobs
 

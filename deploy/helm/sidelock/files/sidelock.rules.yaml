@@ -131,11 +131,11 @@ groups:
           runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockroundoverdue
 
       - alert: SidelockTooManyOverdueJobs
-        expr: max by (job, prefix) (sidelock_round_overdue_omitted_jobs) > 0
+        expr: max by (job, api_key) (sidelock_round_overdue_omitted_jobs) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: {{ $value }} more jobs with the prefix {{ $labels.prefix }} are overdue"
+          summary: "{{ $labels.job }}: {{ $value }} more jobs{{ with $labels.api_key }} of the API key {{ . }}{{ end }} are overdue"
           description: "Too many jobs are overdue for each to have an alert. `sidelock jobs` lists them all."
           runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelocktoomanyoverduejobs
 
