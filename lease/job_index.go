@@ -91,7 +91,7 @@ func (x jobIndex) takeFairly(ranges []jobRange, limit int) (locks []string) {
 type JobSelection struct {
 	Rounds map[string]*Round // the running or latest round of each selected job, by lock name
 	// OmittedOverdue counts the overdue jobs that were not selected, for each API key that has jobs. A job belongs to
-	// the key that requested its first round, or to "" if there was none or the job was restored from a backup.
+	// the [Command.APIKeyName] of its first round, or to "" if it was restored from a backup.
 	OmittedOverdue map[string]int
 }
 

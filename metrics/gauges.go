@@ -160,8 +160,8 @@ func (gc gaugeCollector) Collect(ch chan<- prometheus.Metric) {
 	emitRounds(emit, g.Rounds)
 	for key, count := range g.OmittedOverdueJobs {
 		emit("round_overdue_omitted_jobs", float64(count), prometheus.Labels{"api_key": key},
-			"Overdue jobs that have no round series because there are too many, by the name of the API key that first "+
-				"ran them."+helpSuffixMax)
+			"Overdue jobs that have no round series because there are too many, by the API key that is "+
+				"charged for them, if any."+helpSuffixMax)
 	}
 }
 
