@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"strconv"
@@ -41,6 +42,8 @@ var workloads = map[string]*workload{
 	"leader":        {prepare: campaign, step: getOwnElection},
 	"leader-same":   {prepare: campaign, step: getFirstElection},
 }
+
+var errOverloaded = errors.New("429 Too Many Requests")
 
 // sharedConns holds the connections that all clients of one node share.
 type sharedConns struct {
@@ -129,6 +132,9 @@ func (c *client) doExpectingStatus(what, method, path, form string, want int) er
 	if err != nil {
 		return err
 	}
+	if status == http.StatusTooManyRequests {
+		return fmt.Errorf("%s: %w: %.200s", what, errOverloaded, c.responseBody)
+	}
 	if status != want {
 		return fmt.Errorf("%s: %d %.200s", what, status, c.responseBody)
 	}
@@ -180,8 +186,15 @@ func read(c *client) (time.Duration, error) {
 // result is the throughput: every grant is a handoff, so the mean time between grants is the handoff latency.
 func acquireContended(c *client) (time.Duration, error) {
 	start := time.Now()
-	if err := c.doExpectingStatus("acquire", http.MethodPost, "/v1/locks/contended", "ttl=30s&wait=60s",
-		http.StatusCreated); err != nil {
+	acquire := func() error {
+		return c.doExpectingStatus("acquire", http.MethodPost, "/v1/locks/contended", "ttl=30s&wait=60s", http.StatusCreated)
+	}
+	err := acquire()
+	for errors.Is(err, errOverloaded) && time.Since(start) < time.Minute { // thousands of clients start at once
+		time.Sleep(100 * time.Millisecond)
+		err = acquire()
+	}
+	if err != nil {
 		return 0, err
 	}
 	took := time.Since(start)
