@@ -55,6 +55,7 @@ linters:
           allow:
             - $gostd
             - github.com/sidelock/sidelock/api$
+            - github.com/sidelock/sidelock/api/socketid$
             - github.com/sidelock/sidelock/cli$
             - github.com/sidelock/sidelock/cli/
             - github.com/sidelock/sidelock/client$
@@ -204,11 +205,11 @@ linters:
           files: ["${config-path}/httpapi/clientconn/*.go"]
           allow:
             - $gostd
+            - github.com/sidelock/sidelock/api/socketid$
             - github.com/sidelock/sidelock/httpapi/keys$
             - github.com/sidelock/sidelock/httpapi/limits$
             - github.com/sidelock/sidelock/internal/budget$
             - github.com/sidelock/sidelock/internal/poll$
-            - github.com/sidelock/sidelock/internal/socketid$
             - golang.org/x/sys/
         httpapi/consul:
           files: ["${config-path}/httpapi/consul/*.go"]
@@ -337,9 +338,9 @@ linters:
           allow:
             - $gostd
             - github.com/sidelock/sidelock/api$
+            - github.com/sidelock/sidelock/api/socketid$
             - github.com/sidelock/sidelock/client$
             - github.com/sidelock/sidelock/client/
-            - github.com/sidelock/sidelock/internal/socketid$
         internal/store:
           files: ["${config-path}/internal/store/*.go"]
           allow:

@@ -8,7 +8,7 @@ import (
 	"net/http/httptrace"
 
 	"github.com/sidelock/sidelock/api"
-	"github.com/sidelock/sidelock/internal/socketid"
+	"github.com/sidelock/sidelock/api/socketid"
 )
 
 // WithExpireOnDisconnect keeps the client's locks and leaderships held until their TTL expires if the program exits

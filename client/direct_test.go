@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/sidelock/sidelock/api"
-	"github.com/sidelock/sidelock/internal/socketid"
+	"github.com/sidelock/sidelock/api/socketid"
 )
 
 // sentSocketHeader returns the description that c sends to a server that runs echoSocketHeader.

@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/api"
+	"github.com/sidelock/sidelock/api/socketid"
 	"github.com/sidelock/sidelock/httpapi"
 	"github.com/sidelock/sidelock/httpapi/clientconn"
 	"github.com/sidelock/sidelock/httpapi/pipeline"
-	"github.com/sidelock/sidelock/internal/socketid"
 	"github.com/sidelock/sidelock/raftnode/locks"
 )
 

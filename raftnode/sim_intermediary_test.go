@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/api"
-	"github.com/sidelock/sidelock/internal/socketid"
+	"github.com/sidelock/sidelock/api/socketid"
 	"github.com/sidelock/sidelock/raftnode"
 	"github.com/sidelock/sidelock/test/support/simnet"
 )

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/api"
-	"github.com/sidelock/sidelock/internal/socketid"
+	"github.com/sidelock/sidelock/api/socketid"
 )
 
 // connProbeTimeout limits each connection to the API of the running node.

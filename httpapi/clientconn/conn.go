@@ -15,10 +15,10 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/sidelock/sidelock/api/socketid"
 	"github.com/sidelock/sidelock/httpapi/limits"
 	"github.com/sidelock/sidelock/internal/budget"
 	"github.com/sidelock/sidelock/internal/poll"
-	"github.com/sidelock/sidelock/internal/socketid"
 )
 
 const (
