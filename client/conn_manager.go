@@ -319,7 +319,7 @@ func (cm *connManager) close() error {
 
 // wrapPipelineError converts the error that closed a pipeline into an error for this hold.
 func (h *hold) wrapPipelineError(err error) error {
-	if apiErr, ok := errors.AsType[*Error](err); ok {
+	if apiErr, ok := errorAs[*Error](err); ok {
 		own := *apiErr
 		own.op = h.describeOperation()
 		return &own

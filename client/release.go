@@ -39,7 +39,7 @@ func (c *Client) sendRelease(ctx context.Context, kind Kind, name, lease string,
 	if !errors.Is(err, ErrUnavailable) {
 		c.lastReleaseTimeoutAt.Store(nil)
 	}
-	if apiErr, ok := errors.AsType[*Error](err); ok && apiErr.Code == api.CodeLeaseEnded &&
+	if apiErr, ok := errorAs[*Error](err); ok && apiErr.Code == api.CodeLeaseEnded &&
 		(apiErr.Reason == reasonReleased || apiErr.Reason == reasonDisconnected) {
 		return nil // already released by an earlier attempt or a closed stream
 	}

@@ -226,8 +226,8 @@ func (a *Admin) ChangeLimits(ctx context.Context, change api.Limits) (*api.Limit
 func (a *Admin) RemoveMember(ctx context.Context, id string) (*api.RemoveMemberResponse, error) {
 	before, _ := a.Cluster(ctx)
 	removed, err := doRequest[api.RemoveMemberResponse](ctx, a, http.MethodDelete, "/v1/cluster/members/"+url.PathEscape(id), nil)
-	apiErr, ok := errors.AsType[*client.Error](err)
-	if ok && apiErr.Code == api.CodeNoSuchMember && before != nil &&
+	var apiErr *client.Error
+	if errors.As(err, &apiErr) && apiErr.Code == api.CodeNoSuchMember && before != nil &&
 		slices.ContainsFunc(before.Members, func(m api.Member) bool { return m.ID == id }) {
 		// An earlier attempt removed the member, but its response was lost.
 		return &api.RemoveMemberResponse{MemberRef: api.MemberRef{ID: id}}, nil
@@ -262,7 +262,8 @@ func valuePath(name string) string { return "/v1/values/" + url.PathEscape(name)
 // GetValue returns the value of a lock, or nil if it has none.
 func (a *Admin) GetValue(ctx context.Context, name string) (*api.Value, error) {
 	v, err := get[api.Value](ctx, a, valuePath(name), url.Values{})
-	if apiErr, ok := errors.AsType[*client.Error](err); ok && apiErr.Code == api.CodeNoValue {
+	var apiErr *client.Error
+	if errors.As(err, &apiErr) && apiErr.Code == api.CodeNoValue {
 		return nil, nil
 	}
 	return v, err
@@ -296,8 +297,8 @@ func (a *Admin) DeleteValue(ctx context.Context, name string, cond Condition) er
 // retries with the expected version.
 func writeOrDeleteValue[T any](ctx context.Context, a *Admin, method, name string, p url.Values) (*T, error) {
 	resp, err := doRequest[T](ctx, a, method, valuePath(name), p)
-	rejected, ok := errors.AsType[*client.Error](err)
-	if !ok || !rejected.Deleted || p.Get("version") != "0" || errors.Is(err, client.ErrOutcomeUnknown) {
+	var rejected *client.Error
+	if !errors.As(err, &rejected) || !rejected.Deleted || p.Get("version") != "0" || errors.Is(err, client.ErrOutcomeUnknown) {
 		return resp, err
 	}
 	p.Set("version", strconv.FormatUint(rejected.Version, 10))

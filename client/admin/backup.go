@@ -142,8 +142,8 @@ func ReadBackup(r io.Reader) (*Backup, error) {
 	var file backupFile
 	decoder := json.NewDecoder(r)
 	err := decoder.Decode(&file)
-	_, malformed := errors.AsType[*json.SyntaxError](err)
-	_, otherJSON := errors.AsType[*json.UnmarshalTypeError](err)
+	malformed := errors.As(err, new(*json.SyntaxError))
+	otherJSON := errors.As(err, new(*json.UnmarshalTypeError))
 	switch {
 	case errors.Is(err, io.EOF):
 		return nil, errors.New("the file is empty")

@@ -68,7 +68,8 @@ func (s *Sidecar) handleWriteValue(w http.ResponseWriter, r *http.Request) {
 			Holders:   []api.Holder{},
 		}
 		if utf8.Valid(data) {
-			v.Value = new(string(data))
+			text := string(data)
+			v.Value = &text
 			v.Base64 = nil
 		}
 		cl.values[name] = v

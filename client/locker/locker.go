@@ -135,8 +135,8 @@ func (l *Locker) RenewLockLease(ctx context.Context, name string, _ time.Duratio
 	case held.Context().Err() == nil:
 		return nil
 	}
-	lost, ok := errors.AsType[*client.LostError](context.Cause(held.Context()))
-	if ok && lost.Reason == "max_hold_exceeded" {
+	var lost *client.LostError
+	if errors.As(context.Cause(held.Context()), &lost) && lost.Reason == "max_hold_exceeded" {
 		return lost // the work may still be running, so the lock must not be released before Unlock
 	}
 	_ = held.Release(ctx) // the error only reports the loss that is already known
