@@ -483,6 +483,8 @@ linters:
       - {path-except: ^lease/, linters: [forbidigo], text: the state machine}
       # The client compares the wall clock with the monotonic clock to detect a suspended machine.
       - {path: "^client/[^/]*$", linters: [forbidigo], text: monotonic}
+      # The client's warnings go to the application's default logger.
+      - {path: "^client/[^/]*$", linters: [forbidigo], text: injected logger}
       - {path: ^test/support/testenv/, linters: [forbidigo], text: instead of skipping}
 
 issues:

@@ -85,6 +85,11 @@
 // blocked callback cannot cause a lock to be lost. However, Lock and Campaign do not return until OnQueued has
 // returned, even if their context is done. A slow callback may miss notifications.
 //
+// # Logging
+//
+// The client logs only warnings about likely bugs in the program, such as a lock that is never released. They go to
+// [log/slog.Default].
+//
 // # Secrets
 //
 // A lease ID is a secret: anyone who knows it can renew or release the lease. The client generates its own lease IDs,

@@ -3,7 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
-	"log"
+	"log/slog"
 	"slices"
 	"time"
 )
@@ -64,8 +64,8 @@ func (cm *connManager) warnAboutNesting(now dualClockInstant) {
 			wait, found := waited[enclosingGrantKey{kind: h.kind, name: name}]
 			if found && h.phase == phaseHeld && !h.nestingLogged && now.since(h.grantedAt) >= wait {
 				h.nestingLogged = true
-				go log.Printf("sidelock: an acquire is still waiting for %s %s, which this client holds; if it is nested in the "+
-					"holder's work, this is a deadlock: pass the lock instead of acquiring it again", h.kind, name)
+				go slog.Warn("sidelock: acquire is still waiting for a resource that this client holds", "kind", h.kind, "name", name,
+					"hint", "if it is nested in the holder's work, this is a deadlock; pass the lock instead of acquiring it again")
 			}
 		}
 	}

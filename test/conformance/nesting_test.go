@@ -13,5 +13,6 @@ func TestRule4_LongWaitForOwnGrant_Warns(t *testing.T) {
 	}
 	for _, p := range all {
 		p.awaitLog(p.lockName("own"), "deadlock")
+		p.wantSlogWarning(p.lockName("own"))
 	}
 }

@@ -147,6 +147,15 @@ func (p *program) hasLogged(texts ...string) bool {
 	return false
 }
 
+// wantSlogWarning checks that the Go client has logged its warning about a lock with a level and attributes. It ignores
+// the other clients.
+func (p *program) wantSlogWarning(lock string) {
+	p.t.Helper()
+	if p.name == "go" && !p.hasLogged("WARN", "name="+lock, "hint=") {
+		p.t.Errorf("the warning about %s was not logged through slog", lock)
+	}
+}
+
 // awaitLog waits until [program.hasLogged] returns true.
 func (p *program) awaitLog(texts ...string) {
 	p.t.Helper()

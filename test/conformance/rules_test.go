@@ -107,6 +107,7 @@ func TestRule3_GrantCollectedDuringWork_WarnsAndStaysHeld(t *testing.T) {
 		for _, task := range []string{"first", "second"} { // the second gives the client time to release the first
 			p.send("drop", task, p.lockName(task), longTTL)
 			p.awaitLog(p.lockName(task), "garbage collected")
+			p.wantSlogWarning(p.lockName(task))
 		}
 		if p.hasLogged(p.lockName("detached"), "garbage collected") {
 			f.t.Error("the client warned about a detached grant")
