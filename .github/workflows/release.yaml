@@ -20,6 +20,10 @@ jobs:
         with:
           fetch-depth: 0
           persist-credentials: false
+      - name: Check that the tags of tools/tag-go-modules.sh were pushed
+        run: |
+          git merge-base --is-ancestor HEAD "refs/tags/api/$GITHUB_REF_NAME"
+          git merge-base --is-ancestor HEAD "refs/tags/client/$GITHUB_REF_NAME"
       # The wheel and the jar depend on the versions of setuptools and javac, and users verify a release on Debian 12.
       - run: |
           docker run --rm --pull always -v "$PWD:/src" -w /src \
