@@ -41,8 +41,11 @@ func (c *Client) GetHolders(ctx context.Context, lock string) ([]Holder, error) 
 	return holders, nil
 }
 
-// checkAllHoldersListed returns an error if the sidecar has truncated the list of holders.
+// checkAllHoldersListed returns an error if the list of holders is missing or truncated.
 func checkAllHoldersListed(verb, name string, l *api.Lock) error {
+	if l.Holders == nil { // a free lock has an empty list
+		return unexpectedResponseError(verb+" lock "+name, "no list of holders")
+	}
 	if l.HolderCount == nil || *l.HolderCount <= len(l.Holders) {
 		return nil
 	}
@@ -57,9 +60,9 @@ func checkAllHoldersListed(verb, name string, l *api.Lock) error {
 // An error means that the holders are unknown, and that the previous list may be out of date. Unlike [Client.Observe],
 // ObserveHolders reports an outage: within 10 s, it yields one error that matches [ErrUnavailable] or
 // [ErrTooManyRequests]. If the caller continues the loop, the iterator retries, and yields the holders as soon as they
-// are known again, even if they have not changed. It also yields an error, and continues, while the lock has more
-// holders than a sidecar lists, which is 1,000 or about 256 KiB including their metadata. After any other error, such
-// as [ErrForbidden], the iterator stops.
+// are known again, even if they have not changed. It also yields an error, and continues, while the list in the
+// response is missing or incomplete: a sidecar lists at most 1,000 holders, or about 256 KiB including their metadata.
+// After any other error, such as [ErrForbidden], the iterator stops.
 //
 // The holders can change at any time, so never use the list to decide whether this program still holds the lock. Use
 // [Lock.Context] for that.

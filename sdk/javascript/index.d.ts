@@ -122,6 +122,14 @@ export interface ReleaseOptions {
   exitCode?: number | undefined;
 }
 
+/** A holder of a lock at the time it was read. */
+export interface Holder {
+  owner: string;
+  /** The fencing token of its grant. */
+  token: number;
+  metadata: Record<string, string>;
+}
+
 /** The leader of an election. */
 export interface Leader {
   owner: string;
@@ -233,6 +241,14 @@ export class Client {
    */
   lead<T>(name: string, work: (leadership: Leadership) => T): Promise<Awaited<T> | undefined>;
   lead<T>(name: string, options: LeadOptions, work: (leadership: Leadership) => T): Promise<Awaited<T> | undefined>;
+  /**
+   * Returns the holders of a lock in the order in which they acquired it, without revoked grants. An empty array does
+   * not mean that an acquire will succeed; use tryLock to find that out.
+   *
+   * It retries an outage for retryTimeout, and then rejects with UnavailableError. It rejects with the code
+   * "holders_truncated" if the lock has more holders than a sidecar lists: 1,000, or about 256 KiB with their metadata.
+   */
+  getHolders(name: string, options?: { signal?: AbortSignal | undefined }): Promise<Holder[]>;
   /** Returns the current leader of an election, or null if there is none. */
   getLeader(name: string, options?: { signal?: AbortSignal | undefined }): Promise<Leader | null>;
   /**
@@ -254,7 +270,7 @@ export class Client {
 
 /** The base class of all errors of this package. */
 export class SidelockError extends Error {
-  /** The error code of the HTTP API, or "unreachable", "lock_lost" or "client_closed". */
+  /** The error code of the HTTP API, or "unreachable", "lock_lost", "client_closed" or "holders_truncated". */
   readonly code: string;
   readonly cause?: unknown;
 }

@@ -69,6 +69,7 @@ class Program {
             emit(switch (words[0]) {
                 case "lead" -> lead();
                 case "leader" -> "leader " + client().leader(names().get(0)).map(Leader::value).orElse("-");
+                case "holders" -> holders();
                 case "observe" -> observe();
                 case "drop" -> drop();
                 case "close" -> {
@@ -144,6 +145,12 @@ class Program {
             loop.await();
             return "canceled";
         }
+    }
+
+    String holders() throws InterruptedException {
+        return client().holders(names().get(0)).stream()
+            .map(holder -> " " + holder.owner() + "," + holder.token() + "," + holder.metadata().getOrDefault("key", ""))
+            .reduce("holders", String::concat);
     }
 
     String observe() throws Exception {
@@ -281,7 +288,7 @@ class Program {
         for (String line; (line = input.readLine()) != null; ) {
             var words = line.split(" ");
             switch (words[0]) {
-                case "lock", "trylock", "lead", "leader", "observe", "drop", "close" -> {
+                case "lock", "trylock", "lead", "leader", "holders", "observe", "drop", "close" -> {
                     tasks.put(words[1], new Program(words));
                     tasks.get(words[1]).thread.start();
                 }

@@ -77,6 +77,8 @@ func runGoProgram() {
 			go w.lead(w.newTask(name, args[2:]), args[0], parseSeconds(args[1]))
 		case "leader":
 			go w.printLeader(name, args[0])
+		case "holders":
+			go w.printHolders(name, args[0])
 		case "observe":
 			go w.observe(w.newTask(name, nil), args[0])
 		case "drop":
@@ -216,7 +218,7 @@ func outcome(err error) string {
 		{nil, "done"}, {errTaskFailed, "failed"}, {client.ErrLost, "lost"}, {context.Canceled, "canceled"},
 		{client.ErrRoundDone, "round-done"}, {client.ErrRoundFailed, "round-failed"}, {client.ErrHeld, "held"},
 		{client.ErrUnavailable, "unavailable"}, {client.ErrForbidden, "forbidden"}, {client.ErrInvalid, "invalid"},
-		{client.ErrRoundConflict, "invalid"},
+		{client.ErrRoundConflict, "invalid"}, {client.ErrUnexpectedResponse, "unavailable"},
 	} {
 		if errors.Is(err, o.err) {
 			return o.name
@@ -252,6 +254,19 @@ func (w *worker) printLeader(label, election string) {
 		return
 	}
 	fmt.Println(label, "leader", cmp.Or(state.Value, "-"))
+}
+
+func (w *worker) printHolders(label, lock string) {
+	holders, err := w.c.GetHolders(context.Background(), parseNames(lock)[0])
+	if err != nil {
+		fmt.Println(label, outcome(err))
+		return
+	}
+	words := []any{label, "holders"}
+	for _, h := range holders {
+		words = append(words, fmt.Sprintf("%s,%d,%s", h.Owner, h.Token, h.Metadata["key"]))
+	}
+	fmt.Println(words...)
 }
 
 // grant is a lock or a leadership.

@@ -16,20 +16,24 @@ import (
 // encodeName encodes a name for a command. It leaves no plus sign, so programs may use a decoder for paths or forms.
 func encodeName(name string) string { return strings.ReplaceAll(url.QueryEscape(name), "+", "%20") }
 
-// TestClient_UTF8Name_ReachesExactlyThatResource uses each name in a pipeline, and in the paths of a value and an
-// election.
+// TestClient_UTF8Name_ReachesExactlyThatResource uses each name in a pipeline, and in the paths of a lock, a value
+// and an election.
 func TestClient_UTF8Name_ReachesExactlyThatResource(t *testing.T) {
 	forEachLanguage(t, func(f *fixture, p *program) {
 		longest := p.lockName(strings.Repeat("é", 100))
 		longest += strings.Repeat("x", 255-len(longest))
 		names := []string{p.lockName("/a//../b/hold"), p.lockName(` a+b,c%2F?d#"e\`), p.lockName("🔒"), longest}
 		for i, name := range names {
-			holder, leader := fmt.Sprint("holder-", i), fmt.Sprint("leader-", i)
+			holder, reader, leader := fmt.Sprint("holder-", i), fmt.Sprint("reader-", i), fmt.Sprint("leader-", i)
 			p.acquire(holder, encodeName(name), longTTL)
 			p.send("save", holder, "04")
 			p.await(holder, "saved")
 			if v, err := admin.New(f.competitor).GetValue(f.t.Context(), name); err != nil || v == nil {
 				f.t.Errorf("%q has the value %v, %v", name, v, err)
+			}
+			p.send("holders", reader, encodeName(name))
+			if got := p.await(reader, "holders").arg; !strings.Contains(got, fmt.Sprint(p.token(holder))) {
+				f.t.Errorf("the holders of %q are %q, want the token %d", name, got, p.token(holder))
 			}
 			p.finish(holder)
 
@@ -52,12 +56,13 @@ func TestClient_UTF8Name_ReachesExactlyThatResource(t *testing.T) {
 			task := fmt.Sprint("invalid-", i)
 			p.send("lock", task, encodeName(name), "-", longTTL)
 			p.send("leader", task, encodeName(name))
-			p.awaitCount(task, "invalid", 2)
+			p.send("holders", task, encodeName(name))
+			p.awaitCount(task, "invalid", 3)
 		}
 	})
 }
 
-// TestClient_ProxyDecodesPath_IsRejected checks that a client does not report on election "aA" when asked for "a%41".
+// TestClient_ProxyDecodesPath_IsRejected checks that a client does not report on "aA" when asked for "a%41".
 func TestClient_ProxyDecodesPath_IsRejected(t *testing.T) {
 	t.Parallel()
 	proxy := newReverseProxy(testcluster.Start(t, 1).Nodes[0].API)
@@ -67,6 +72,7 @@ func TestClient_ProxyDecodesPath_IsRejected(t *testing.T) {
 	})
 	for _, p := range startAll(t, relay) {
 		p.send("leader", "a", encodeName("a%41"))
-		p.await("a", "invalid")
+		p.send("holders", "a", encodeName("a%41"))
+		p.awaitCount("a", "invalid", 2)
 	}
 }

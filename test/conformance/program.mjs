@@ -190,6 +190,10 @@ const commands = {
     await client.close();
     return "closed";
   },
+  async holders(task, name) {
+    const holders = await client.getHolders(decodeURIComponent(name));
+    return ["holders", ...holders.map(({ owner, token, metadata }) => [owner, token, metadata.key].join())].join(" ");
+  },
   async leader(task, name) {
     return `leader ${(await client.getLeader(decodeURIComponent(name)))?.value ?? "-"}`;
   },

@@ -160,6 +160,14 @@ class ThreadTask(Task):
         except sidelock.SidelockError as error:
             self.emit(outcome_of(error))
 
+    def read_holders(self, use_async=False):
+        name = unquote(self.name)
+        try:
+            holders = asyncio.run(client.aio.holders(name)) if use_async else client.holders(name)
+            self.emit("holders", *(f"{h.owner},{h.token},{h.metadata.get('key', '')}" for h in holders))
+        except sidelock.SidelockError as error:
+            self.emit(outcome_of(error))
+
     def work(self, grant):
         self.grant = grant
         grant.on_lost(lambda error: self.emit("on-lost", error.reason))
@@ -273,6 +281,8 @@ for line in sys.stdin:
         tasks[label] = start(command, label, *args)
     elif command == "leader":
         spawn(ThreadTask(label, *args).read_leader)
+    elif command == "holders":
+        spawn(ThreadTask(label, args[0]).read_holders, *args[1:])
     elif command == "observe":
         tasks[label] = ThreadTask(label, *args)
         tasks[label].start_observer()

@@ -5,7 +5,9 @@ const { inspect } = require("node:util");
 const { anySignal, isAbortError, onAbort, sleepUnlessAborted } = require("./abort.js");
 const { Block, Blocks, resourceKeys } = require("./block.js");
 const { now } = require("./clock.js");
-const { LockHeldError, LockLostError, UnavailableError, errorFromProblem, invalidRequest } = require("./errors.js");
+const {
+  LockHeldError, LockLostError, SidelockError, UnavailableError, errorFromProblem, invalidRequest,
+} = require("./errors.js");
 const { Grant, releaseAfterBlock } = require("./grant.js");
 const { Hold } = require("./hold.js");
 const {
@@ -86,16 +88,24 @@ class Client {
     }
   }
 
+  async getHolders(name, options) {
+    return holdersOf(name, await this.#readResource("lock", name, options));
+  }
+
   async getLeader(name, options) {
-    const path = `/v1/elections/${encodeURIComponent(resourceName("name", name))}`;
-    const { signal } = parseOptions(schemas.getLeader, options);
+    return leaderOf(await this.#readResource("election", name, options));
+  }
+
+  async #readResource(kind, name, options) {
+    const path = `/v1/${kind}s/${encodeURIComponent(resourceName("name", name))}`;
+    const { signal } = parseOptions(schemas.read, options);
     this.#checkOpen();
     signal?.throwIfAborted();
     const { transport, retryTimeout } = this.#session;
     const { result, problem } = await transport.call("GET", path, { signal, timeout: retryTimeout });
     signal?.throwIfAborted();
-    if (problem) throw errorFromProblem(`election ${name}`, problem);
-    return leaderOf(result);
+    if (problem) throw errorFromProblem(`${kind} ${name}`, problem);
+    return result;
   }
 
   async *observe(name, options) {
@@ -277,6 +287,21 @@ class Client {
     if (failure) throw failure.error;
     return result;
   }
+}
+
+/** Returns the holders in the state of a lock. A revoked holder is still listed until its work has stopped. */
+function holdersOf(name, { holders, holder_count: count = 0 }) {
+  if (!Array.isArray(holders)) {
+    const message = `lock ${name}: response has no list of holders; is the server a sidelock node?`;
+    throw new UnavailableError(message, { code: "unreachable" });
+  }
+  if (count > holders.length) {
+    const message = `lock ${name}: the sidecar lists only ${holders.length} of ${count} holders`;
+    throw new SidelockError(`${message}; use fewer holders or less metadata`, { code: "holders_truncated" });
+  }
+  return holders
+    .filter((holder) => !holder.end_reason)
+    .map(({ owner, token, metadata }) => ({ owner, token, metadata: metadata ?? {} }));
 }
 
 /** Returns the leader in the state of an election. A deposed leader is still listed until its work has stopped. */

@@ -134,7 +134,7 @@ const schemas = {
   tryLockAll: lease,
   campaign: { ...lease, priority, wait: duration },
   lead: { ...lease, priority, value: candidateValue },
-  getLeader: { signal },
+  read: { signal },
   observe: { signal },
   release: { exitCode },
 };

@@ -24,7 +24,7 @@ from ._errors import (
 )
 from ._grant import AsyncGrant, Grant
 from ._observer import AsyncObserver, Observer
-from ._unary import Leader
+from ._unary import Holder, Leader
 
 __version__ = "1.0.0"
 
@@ -35,6 +35,7 @@ __all__ = [
     "Client",
     "ForbiddenError",
     "Grant",
+    "Holder",
     "InvalidRequestError",
     "Leader",
     "LeaderLoop",

@@ -21,7 +21,7 @@ from ._observer import AsyncObserver
 from ._options import DEFAULT_TTL, Duration, MaxSilence, Spec, to_names
 from ._sync import Latch, log, now
 from ._tls import Path, TLSFiles
-from ._unary import Leader, read_leader
+from ._unary import Holder, Leader, read_holders, read_leader
 from ._watchdog import LoopWatchdog
 
 T = TypeVar("T")
@@ -197,6 +197,12 @@ class AsyncClient:
                 raise asyncio.CancelledError
             await self._core.closing.wait_async(1)
         return None
+
+    async def holders(self, name: str) -> list[Holder]:
+        """See Client.holders."""
+        core = self._core
+        core.check_open()
+        return await run_blocking(functools.partial(read_holders, core.endpoint, name, core.unavailable_timeout))
 
     async def leader(self, name: str) -> Leader | None:
         """Returns the leader of an election, or None if it has none. It raises if that is unknown."""

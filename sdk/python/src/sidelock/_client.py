@@ -19,7 +19,7 @@ from ._observer import Observer
 from ._options import DEFAULT_TTL, Duration, MaxSilence, Spec, to_names
 from ._sync import Latch, now
 from ._tls import Path, TLSFiles
-from ._unary import Leader, read_leader
+from ._unary import Holder, Leader, read_holders, read_leader
 
 T = TypeVar("T")
 
@@ -224,6 +224,18 @@ class Client:
             max_silence=max_silence, max_hold=max_hold, priority=priority,
         )
         return LeaderLoop(self._core, spec, work)
+
+    def holders(self, name: str) -> list[Holder]:
+        """Returns the holders of a lock in the order in which they acquired it, without revoked grants.
+
+        An empty list does not mean that an acquire will succeed; use try_lock to find that out.
+
+        Raises:
+            UnavailableError: The holders are unknown. An outage is retried for unavailable_timeout.
+            SidelockError: With the code "holders_truncated", if the lock has more holders than a sidecar
+                lists, which is 1,000 or about 256 KiB including their metadata.
+        """
+        return read_holders(self._core.endpoint, name, self._core.unavailable_timeout, self._core.check_open)
 
     def leader(self, name: str) -> Leader | None:
         """Returns the leader of an election, or None if it has none. It raises if that is unknown."""

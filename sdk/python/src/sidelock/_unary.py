@@ -1,4 +1,4 @@
-"""Requests that the pipeline does not carry: values, and reading an election. They block."""
+"""Requests that the pipeline does not carry: values, and reading a lock or an election. They block."""
 
 from __future__ import annotations
 
@@ -40,6 +40,15 @@ class Leader:
 
     owner: str
     value: str
+    token: int
+    metadata: Mapping[str, str]
+
+
+@dataclass(frozen=True)
+class Holder:
+    """A holder of a lock, with its fencing token. It may have changed by the time you read this."""
+
+    owner: str
     token: int
     metadata: Mapping[str, str]
 
@@ -101,17 +110,34 @@ def leader_of(election: Message) -> Leader | None:
 
 
 def read_leader(endpoint: Endpoint, name: str, timeout: float, check: Check) -> Leader | None:
+    return leader_of(_read_resource(endpoint, "election", name, timeout, check))
+
+
+def read_holders(endpoint: Endpoint, name: str, timeout: float, check: Check) -> list[Holder]:
+    lock = _read_resource(endpoint, "lock", name, timeout, check)
+    holders, count = lock.get("holders"), lock.get("holder_count", 0)
+    if not isinstance(holders, list):
+        raise UnavailableError(f"lock {name}: response has no list of holders; is {endpoint.url} a sidelock node?")
+    if count > len(holders):
+        raise SidelockError(
+            f"lock {name}: the sidecar lists only {len(holders)} of {count} holders; use fewer holders or less metadata",
+            "holders_truncated",
+        )
+    return [Holder(h["owner"], h["token"], h["metadata"] or {}) for h in holders if not h.get("end_reason")]
+
+
+def _read_resource(endpoint: Endpoint, kind: str, name: str, timeout: float, check: Check) -> Message:
     check_name(name)
     deadline = now() + timeout
     while True:
         check()
-        status, response = _request(endpoint, "GET", _path("elections", name))
+        status, response = _request(endpoint, "GET", _path(kind + "s", name))
         if status == 200:
-            return leader_of(response)
+            return response
         if not is_retryable(response):
-            raise error_from_problem(f"election {name}", response)
+            raise error_from_problem(f"{kind} {name}", response)
         if now() >= deadline:
-            message = f"election {name}: sidecar at {endpoint.url} is unavailable: {response.get('detail')}"
+            message = f"{kind} {name}: sidecar at {endpoint.url} is unavailable: {response.get('detail')}"
             raise UnavailableError(message, response.get("code"))
         time.sleep(_RETRY_INTERVAL)
 

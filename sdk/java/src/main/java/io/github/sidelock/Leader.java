@@ -1,6 +1,5 @@
 package io.github.sidelock;
 
-import java.util.HashMap;
 import java.util.Map;
 import java.util.Optional;
 
@@ -19,9 +18,7 @@ public record Leader(String owner, String value, long token, Map<String, String>
         if (leader.fields().isEmpty() || !leader.string("end_reason").isEmpty()) {
             return Optional.empty();
         }
-        var metadata = new HashMap<String, String>();
-        leader.object("metadata").fields().forEach((key, value) -> metadata.put((String) key, String.valueOf(value)));
         return Optional.of(
-            new Leader(leader.string("owner"), leader.string("value"), leader.number("token"), Map.copyOf(metadata)));
+            new Leader(leader.string("owner"), leader.string("value"), leader.number("token"), leader.metadata()));
     }
 }

@@ -1,6 +1,7 @@
 package io.github.sidelock;
 
 import java.net.ProtocolException;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 
@@ -64,6 +65,12 @@ record Message(int status, Map<?, ?> fields) {
 
     static Message nested(Object value) {
         return new Message(0, value instanceof Map<?, ?> object ? object : Map.of());
+    }
+
+    Map<String, String> metadata() {
+        var metadata = new HashMap<String, String>();
+        object("metadata").fields().forEach((key, value) -> metadata.put((String) key, String.valueOf(value)));
+        return Map.copyOf(metadata);
     }
 
     String code() {

@@ -146,6 +146,20 @@ public class SidelockClient implements AutoCloseable {
         return loop;
     }
 
+    /**
+     * Returns the holders of a lock in the order in which they acquired it, without revoked grants. The list is
+     * unmodifiable. An empty one does not mean that an acquire will succeed; use {@link #tryLock} to find that out.
+     *
+     * @throws UnavailableException if the holders are unknown; an outage is retried for {@link Builder#retryTimeout}
+     * @throws SidelockException with the code {@code holders_truncated} if the lock has more holders than a sidecar
+     *     lists, which is 1,000 or about 256 KiB including their metadata
+     */
+    public List<Holder> holders(String name) throws InterruptedException {
+        requireOpen();
+        var resource = new Resource("lock", List.of(name));
+        return Holder.fromLock(resource, get(resource, "/v1/locks/" + resource.pathSegment()));
+    }
+
     /** Returns the leader of an election, or an empty result if it has none or the leader has been deposed. */
     public Optional<Leader> leader(String election) throws InterruptedException {
         requireOpen();
