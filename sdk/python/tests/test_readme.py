@@ -176,11 +176,27 @@ class ReadmeTest(TestCase):
         self.assertEqual(post("/"), "interrupted")
         self.assertEqual(lock_state("import")["state"], "free")
 
-    @example("sidelock_sidecar")
-    def test_pytest_fixture(self, code):
+    def run_pytest(self, *parts):
         plugin = re.search(r'pytest11]\nsidelock = "(.*)"', (PACKAGE / "pyproject.toml").read_text())[1]
-        self.write("import os, pytest, sidelock\nos.environ['SIDELOCK_API_CA'] = '/missing'", code)
+        self.write(*parts)
         self.assertIn("passed", self.output("-m", "pytest", "-p", plugin, "app.py"))
+
+    @example("sidelock_sidecar.lose")
+    def test_pytest_fixture(self, code):
+        self.run_pytest("import os, pytest, sidelock\nos.environ['SIDELOCK_API_CA'] = '/missing'", code)
+
+    @example("monkeypatch")
+    def test_pytest_fixture_replaces_module_client(self, code):
+        (self.directory / "conftest.py").write_text(code)
+        (self.directory / "shop.py").write_text(PRELUDE + "lock_payments = lambda: client.lock('payments')")
+        self.run_pytest("""
+            import pytest, shop
+
+            @pytest.mark.parametrize("run", [1, 2])  # each test has another sidecar
+            def test_payment(sidelock_sidecar, run):
+                with shop.lock_payments() as grant:
+                    assert [h.token for h in sidelock_sidecar.client().holders("payments")] == [grant.token]
+        """)
 
     def test_license_is_that_of_the_project(self):
         self.assertEqual((PACKAGE / "LICENSE").read_text(), (PACKAGE / "../../LICENSE").read_text())
