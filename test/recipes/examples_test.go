@@ -104,7 +104,7 @@ func TestPages_Snippet_IsPartOfAnExample(t *testing.T) {
 	texts := slices.Collect(maps.Values(readExamples(t)))
 	for path, elsewhere := range map[string][]string{
 		recipesPage: {"```sh", "```crontab"}, electionPage: {"```go", "```haproxy", "```sh"}, languagesPage: nil,
-		tourPage: {devBlock, "```sh"}, fencingPage: nil, apiPage: {"```console", "```yaml", "```sh"},
+		tourPage: {devBlock, "```sh"}, fencingPage: nil, apiPage: {"```console", "```nginx", "```yaml", "```sh"},
 		shardingPage: {"```sh"},
 	} {
 		for _, s := range readPage(t, path).snippets {

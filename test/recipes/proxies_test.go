@@ -8,8 +8,6 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -19,7 +17,6 @@ import (
 	"github.com/sidelock/sidelock/client"
 	"github.com/sidelock/sidelock/test/support/apitest"
 	"github.com/sidelock/sidelock/test/support/testcluster"
-	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // In these configurations, DIR stands for a temporary directory and SIDECAR for the address of the API. The second
@@ -50,8 +47,8 @@ func TestReverseProxy_UnusualNames_NeverReachAnotherLock(t *testing.T) {
 	t.Parallel()
 	sidecar, dir := testcluster.Start(t, 1).Nodes[0].API, testcluster.ShortTempDir(t)
 	expand := strings.NewReplacer("DIR", dir, "SIDECAR", sidecar).Replace
-	startReverseProxy(t, expand(nginxConfig), "nginx", "-e", "stderr", "-c")
-	startReverseProxy(t, expand(haproxyConfig), "haproxy", "-db", "-f")
+	testcluster.StartReverseProxy(t, expand(nginxConfig), "nginx", "-e", "stderr", "-c")
+	testcluster.StartReverseProxy(t, expand(haproxyConfig), "haproxy", "-db", "-f")
 
 	for _, proxy := range []string{"nginx", "haproxy", "decoding"} {
 		c := connectToProxy(t, filepath.Join(dir, proxy))
@@ -67,25 +64,6 @@ func TestReverseProxy_UnusualNames_NeverReachAnotherLock(t *testing.T) {
 			}
 		}
 	}
-}
-
-// startReverseProxy runs a program until the test finishes. It appends the path of a file with the configuration to args.
-func startReverseProxy(t *testing.T, config, program string, args ...string) {
-	t.Helper()
-	if _, err := exec.LookPath(program); err != nil {
-		program = "/usr/sbin/" + program // Debian has this directory only in root's PATH
-	}
-	testenv.Require(t, program)
-	file := filepath.Join(t.TempDir(), "config")
-	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	cmd := exec.CommandContext(t.Context(), program, append(args, file)...)
-	cmd.Stderr = t.Output()
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = cmd.Wait() }) // the context has killed it
 }
 
 func connectToProxy(t *testing.T, socket string) *client.Client {

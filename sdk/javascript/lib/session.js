@@ -302,7 +302,7 @@ class Session {
       if (pipeline?.awaitsKeepAlive) pipeline.silence += Math.min(runTime, time - pipeline.openedAt);
     }
     if (this.#pending?.silence > responseTimeout(this.#connectFailures)) {
-      this.#pending.fail(new Error("no response; the sidecar is hung, or a proxy is buffering responses"));
+      this.#pending.fail(new Error("no response; the sidecar is hung, or a proxy is buffering requests"));
     }
     for (const pipeline of this.#retired) {
       if (pipeline.requests.size > 0) continue;

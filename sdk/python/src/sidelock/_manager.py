@@ -306,7 +306,7 @@ class Manager:
         cause = self._connect_error or problem.get("detail")
         if not cause:
             responsive = self.active and self.active.silence < 1
-            cause = "the cluster did not respond" if responsive else "it is hung, or a proxy is buffering responses"
+            cause = "the cluster did not respond" if responsive else "it is hung, or a proxy is buffering requests"
         return UnavailableError(f"{label}: sidecar at {self.endpoint.url} is unavailable: {cause}", problem.get("code"))
 
     def warn_throttled(self, template: str, argument: object) -> None:
@@ -338,7 +338,7 @@ class Manager:
             self._activate(self._candidate)
         elif self._candidate:
             if self._candidate.silence > _CONNECT_TIMEOUT * min(3, self._connect_failures or 1):
-                self._handle_disconnect(self._candidate, TimeoutError("it is hung, or a proxy is buffering responses"))
+                self._handle_disconnect(self._candidate, TimeoutError("it is hung, or a proxy is buffering requests"))
         elif at >= self._connect_at:
             self._connect(at)
 

@@ -297,7 +297,7 @@ final class ConnectionManager {
             long timeout = (endpoint.hasAlternatives() ? SECOND : 4 * SECOND) << Math.min(openTimeouts, 3);
             if (pending.unresponsiveTime > Math.min(timeout, 8 * SECOND)) {
                 openTimeouts++;
-                handleFailure(pending, null, "timed out; the sidecar is hung or a proxy is buffering responses");
+                handleFailure(pending, null, "timed out; the sidecar is hung or a proxy is buffering requests");
             }
         }
     }
