@@ -25,24 +25,30 @@ func TestGuide_Examples_RunAndAppearAsJobs(t *testing.T) {
 	if len(examples) == 0 {
 		t.Fatal("the guide has no examples")
 	}
+	command := regexp.MustCompile("celery -A shop worker (--beat.*)").FindStringSubmatch(string(page))
+	if command == nil {
+		t.Fatal("the guide has no command that starts a worker with beat")
+	}
 	node := testcluster.Start(t, 1).Leader()
 	for _, example := range examples {
 		prefix := regexp.MustCompile(`prefix ?= ?"(\w+)"`).FindStringSubmatch(example[1])[1]
 		t.Run(prefix, func(t *testing.T) {
 			t.Parallel()
-			runExample(t, node, prefix, example[1])
+			runExample(t, node, prefix, example[1], strings.Fields(command[1]))
 		})
 	}
 }
 
-func runExample(t *testing.T, node *testcluster.Node, prefix, source string) {
+func runExample(t *testing.T, node *testcluster.Node, prefix, source string, beatFlags []string) {
 	w := newWorkspace(t)
-	w.writeFile(prefix+".py", source)
 	args := []string{prefix + ".py"}
 	if strings.Contains(source, "celery") {
 		w.startBroker()
-		args = append(celeryWorkerArgs(prefix), "--beat")
+		args = append(celeryWorkerArgs(prefix), beatFlags...)
+		// Django's settings are loaded with a namespace, which takes precedence over assignments to app.conf.
+		source += `app.config_from_object({"CELERY_BEAT_SCHEDULER": "celery.beat:Scheduler"}, namespace="CELERY")`
 	}
+	w.writeFile(prefix+".py", source)
 	replica := w.start(serverEnv(node), *python, args...)
 	printed := regexp.MustCompile(`(?s)orders up to.*:\d\d\+00:00`)
 	testenv.Eventually(t, "the job prints its tick", func() bool { return printed.MatchString(replica.output()) })

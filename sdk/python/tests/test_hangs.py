@@ -97,6 +97,7 @@ class GeventTest(TestCase):
             from gevent import monkey
             monkey.patch_all()
             import contextlib, datetime, logging, signal, sys, gevent, support, sidelock
+            from sidelock._scheduling.pool import Pool
             from sidelock._scheduling.runner import Job, Runner
             from sidelock._scheduling.schedules import IntervalSchedule
             signal.signal(signal.SIGINT, signal.default_int_handler)
@@ -111,8 +112,8 @@ class GeventTest(TestCase):
                 return contextlib.nullcontext(id)
 
             def submit(name, prepare):
-                runner.submit(Job(name, "f", IntervalSchedule(datetime.timedelta(seconds=1)), prepare), 1000)
-                support.eventually(lambda: not runner.workers[name].queue)
+                runner.submit(Job(name, "f", IntervalSchedule(datetime.timedelta(seconds=1)), prepare, Pool(1)), 1000)
+                support.eventually(lambda: not runner.queues)
 
             def lose(callback):
                 with contextlib.suppress(sidelock.LockLostError), client.lock(sys.argv[1], ttl=600) as grant:

@@ -17,7 +17,7 @@ def tick():
 
 def start(kind):
     scheduler = kind(prefix="apscheduler", timezone="UTC", ttl=2)
-    scheduler.add_job(tick, "interval", seconds=journal.PERIOD_MS / 1000, id="tick")
+    scheduler.add_job(tick, "interval", seconds=journal.PERIOD_MS / 1000, id="tick", coalesce=False)
     journal.write("ready")
     scheduler.start()
 

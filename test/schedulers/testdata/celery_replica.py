@@ -13,6 +13,7 @@ time.time_ns = lambda real=time.time_ns: real() - (700_000_000 if os.environ.get
 app = Celery("replica")
 app.conf.beat_scheduler = "sidelock.celery:Scheduler"
 app.conf.sidelock_prefix = "celery"
+app.conf.sidelock_coalesce = False  # the test expects every tick
 app.conf.sidelock_ttl = 2
 app.conf.beat_schedule = {"tick": {"task": "tick", "schedule": journal.PERIOD_MS / 1000}}
 signals.beat_init.connect(lambda **_: journal.write("ready"), weak=False)

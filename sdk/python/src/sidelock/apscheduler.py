@@ -12,27 +12,34 @@ import asyncio
 import concurrent.futures
 import contextlib
 import contextvars
+import copy
 import functools
 import inspect
+import math
 import threading
 import traceback
-from datetime import datetime
+from datetime import datetime, timezone
 from typing import Any
 
 from apscheduler import events
-from apscheduler.executors.base import BaseExecutor
+from apscheduler.executors.asyncio import AsyncIOExecutor
+from apscheduler.executors.base import BaseExecutor, MaxInstancesReachedError
+from apscheduler.executors.pool import ThreadPoolExecutor
 from apscheduler.jobstores.memory import MemoryJobStore
 from apscheduler.schedulers import asyncio as asyncio_scheduler
 from apscheduler.schedulers import background, base, blocking
+from apscheduler.triggers.base import BaseTrigger
+from apscheduler.triggers.cron import CronTrigger
+from apscheduler.triggers.interval import IntervalTrigger
 from apscheduler.util import undefined
 
 from ._callers import is_from_signal
 from ._client import Client
 from ._errors import InvalidRequestError
 from ._options import Duration
-from ._scheduling.runner import Job, Runner, Tick, Work
-from ._scheduling.schedules import current_time, to_millis
-from ._scheduling.triggers import Trigger
+from ._scheduling.pool import Pool
+from ._scheduling.runner import MAX_SLEEP, Job, Runner, Tick, Work
+from ._scheduling.schedules import MILLISECOND, CronSchedule, IntervalSchedule, current_time, to_datetime, to_millis
 
 __all__ = ["AsyncIOScheduler", "BackgroundScheduler", "BlockingScheduler", "Tick", "current_tick"]
 
@@ -46,31 +53,71 @@ def current_tick() -> Tick:
     raise InvalidRequestError("current_tick must be called from a job of a sidelock scheduler")
 
 
-class _Executor(BaseExecutor):
-    """Passes ticks to a Runner, and reports their outcomes as APScheduler's events."""
+class _Trigger(BaseTrigger):
+    """Fires at the ticks of a schedule. The runner applies the jitter, so that it does not change a tick's ID."""
 
-    def __init__(self, runner: Runner) -> None:
+    def __init__(self, source: Any, *, ignore_start_date: bool = False) -> None:
+        if type(source) not in (CronTrigger, IntervalTrigger):
+            raise InvalidRequestError(
+                f"replicas could disagree about when a {type(source).__name__} fires; use a cron or interval trigger"
+            )
+        start = to_millis(source.start_date) if source.start_date and not ignore_start_date else 0
+        self.schedule = _from_cron(source) if type(source) is CronTrigger else IntervalSchedule(source.interval, start)
+        self.schedule.start = start
+        if source.end_date:
+            self.schedule.end = to_millis(source.end_date)
+        self.jitter = source.jitter or 0
+
+    def get_next_fire_time(self, previous_fire_time: datetime | None, now: datetime) -> datetime | None:
+        tick = self.schedule.next_tick(to_millis(previous_fire_time or now))
+        return None if tick is None else to_datetime(tick)
+
+    def __str__(self) -> str:
+        return self.schedule.description
+
+
+def _from_cron(source: Any) -> CronSchedule:
+    in_utc = copy.copy(source)
+    in_utc.timezone = timezone.utc
+    in_utc.start_date = in_utc.end_date = in_utc.jitter = None
+
+    def next_wall_time(after: datetime) -> Any:
+        return in_utc.get_next_fire_time(None, after + MILLISECOND)
+
+    hours = next(field for field in source.fields if field.name == "hour")
+    hourly = all(hours.get_next_value(datetime(2000, 1, 1, hour)) == hour for hour in range(24))
+    return CronSchedule(str(source), source.timezone, next_wall_time, hourly=hourly)
+
+
+class _Executor(BaseExecutor):
+    """Replaces one of APScheduler's executors. It passes ticks to a Runner, and reports their outcomes as events."""
+
+    def __init__(self, runner: Runner, original: Any) -> None:
         super().__init__()
         self._runner = runner
+        self._running_ids: set[str] = set()
+        self._threads = getattr(original, "_pool", None)  # None stands for the event loop's default executor
+        if self._threads and _has_pool_kwargs(self._threads):
+            raise InvalidRequestError("pool_kwargs is not supported; pass only max_workers to the executor")
 
     def start(self, scheduler: Any, alias: str) -> None:
         super().start(scheduler, alias)
         self._loop: asyncio.AbstractEventLoop | None = getattr(scheduler, "_eventloop", None)
+        threads = self._threads or getattr(self._loop, "_default_executor", None)
+        self._pool = Pool((threads or concurrent.futures.ThreadPoolExecutor())._max_workers)
+        self._coroutine_pool = self._pool if self._threads else Pool(math.inf)
         self._runner.start()
 
     def shutdown(self, wait: bool = True) -> None:
         # The caller holds locks that a job may need, so the scheduler waits afterward.
         self._runner.stop(wait=False)
 
-    def submit_job(self, job: Any, run_times: list[datetime]) -> None:
-        self._do_submit_job(job, run_times)  # the base class would drop ticks while an earlier one is queued
-
     def _do_submit_job(self, job: Any, run_times: list[datetime]) -> None:
-        if self._scheduler.state != base.STATE_RUNNING:  # it was paused after it found the job due
-            return
-        converted = self.convert(job)
-        for run_time in run_times:
-            self._runner.submit(converted, to_millis(run_time))
+        if job.coalesce and job.id in self._running_ids:
+            raise MaxInstancesReachedError(job)
+        self._runner.submit(self.convert(job), *map(to_millis, run_times))
+
+    submit_job = _do_submit_job  # the base class would also drop ticks while an earlier one waits for the lock
 
     def convert(self, job: Any) -> Job:
         return Job(
@@ -78,6 +125,7 @@ class _Executor(BaseExecutor):
             getattr(job.func, "__qualname__", ""),
             job.trigger.schedule,
             functools.partial(self._prepare, job),
+            self._coroutine_pool if inspect.iscoroutinefunction(job.func) else self._pool,
             jitter=job.trigger.jitter,
             coalesce=job.coalesce,
             max_delay=job.misfire_grace_time,
@@ -95,6 +143,7 @@ class _Executor(BaseExecutor):
     def _run(self, job: Any, tick: Tick) -> None:
         self._logger.info("running job %s, which was due at %s", job.id, tick.scheduled_at)
         previous = _current_tick.set(tick)
+        self._running_ids.add(job.id)
         try:
             result = job.func(*job.args, **job.kwargs)
             if inspect.iscoroutine(result):
@@ -104,6 +153,7 @@ class _Executor(BaseExecutor):
             self._dispatch(events.EVENT_JOB_ERROR, job, tick.scheduled_at, exception=error, traceback=frames)
             raise
         finally:
+            self._running_ids.remove(job.id)
             _current_tick.reset(previous)
         self._dispatch(events.EVENT_JOB_EXECUTED, job, tick.scheduled_at, retval=result)
 
@@ -153,6 +203,12 @@ class _Executor(BaseExecutor):
         self._runner.stop(wait=False)
 
 
+def _has_pool_kwargs(pool: Any) -> bool:
+    # Since Python 3.14, the initializer belongs to the worker's context.
+    initializer = pool._initializer if hasattr(pool, "_initializer") else pool._create_worker_context().initializer
+    return bool(initializer) or not pool._thread_name_prefix.startswith("ThreadPoolExecutor-")
+
+
 def _is_exiting() -> bool:
     # The main thread still counts as alive while Python joins the threads of executors.
     return getattr(threading, "_SHUTTING_DOWN", False) or not threading.main_thread().is_alive()
@@ -182,29 +238,32 @@ class _Scheduler(base.BaseScheduler):
             InvalidRequestError: An option is invalid, or cannot be used with several replicas.
                 The methods that add or change a job raise it for the same reasons.
         """
+        if gconfig and not any(key.startswith("apscheduler.") for key in gconfig):
+            raise InvalidRequestError('prefix only names the locks; start the keys of gconfig with "apscheduler."')
         self._runner = Runner(prefix, client, max_attempts, ttl)
-        self._executor = _Executor(self._runner)
-        self._new_job_ids: set[str] = set()
+        self._seen_job_ids: set[str] = set()
         super().__init__(gconfig or {}, **options)
 
     def _configure(self, config: dict[str, Any]) -> None:
         if not config.setdefault("timezone", getattr(self, "timezone", None)):
             raise InvalidRequestError('pass a timezone, such as "UTC", so that all replicas use the same one')
-        # APScheduler's own defaults would drop every tick that a failover delays by a second.
-        config["job_defaults"] = {"coalesce": False, "misfire_grace_time": None, **config.get("job_defaults", {})}
+        # APScheduler's own default would drop every tick that a failover delays by a second.
+        config["job_defaults"] = {"misfire_grace_time": None, **config.get("job_defaults", {})}
         super()._configure(config)
         _check_options(self._job_defaults, None)
 
-    def _create_default_executor(self) -> _Executor:
-        return self._executor
-
-    def _create_trigger(self, trigger: Any, trigger_args: dict[str, Any]) -> Trigger:
-        return trigger if isinstance(trigger, Trigger) else Trigger(super()._create_trigger(trigger, trigger_args))
+    def _create_trigger(self, trigger: Any, trigger_args: dict[str, Any]) -> _Trigger:
+        if isinstance(trigger, _Trigger):
+            return trigger
+        has_default_start = trigger == "interval" and not trigger_args.get("start_date")  # from this replica's clock
+        return _Trigger(super()._create_trigger(trigger, trigger_args), ignore_start_date=has_default_start)
 
     def add_executor(self, executor: Any, alias: str = "default", **options: Any) -> None:
-        if executor is not self._executor:
-            raise InvalidRequestError("another executor would run its jobs on every replica; remove it")
-        super().add_executor(executor, alias, **options)
+        if isinstance(executor, str):
+            executor = self._create_plugin_instance("executor", executor, options)
+        if alias != "default" or type(executor) not in (ThreadPoolExecutor, AsyncIOExecutor):
+            raise InvalidRequestError('use only one executor: a ThreadPoolExecutor or AsyncIOExecutor named "default"')
+        super().add_executor(_Executor(self._runner, executor))
 
     def add_jobstore(self, jobstore: Any, alias: str = "default", **options: Any) -> None:
         if alias != "default" or jobstore != "memory" and type(jobstore) is not MemoryJobStore:
@@ -220,10 +279,7 @@ class _Scheduler(base.BaseScheduler):
             raise InvalidRequestError("pass an id that is the same on every replica; the default is random")
         self._runner.lock_name(options["id"])
         _check_options(options, None)
-        with self._jobstores_lock:
-            job = super().add_job(*args, **kwargs)
-            self._new_job_ids.add(job.id)
-        return job
+        return super().add_job(*args, **kwargs)
 
     def modify_job(self, job_id: str, jobstore: str | None = None, **changes: Any) -> Any:
         with self._jobstores_lock:
@@ -233,48 +289,25 @@ class _Scheduler(base.BaseScheduler):
                 if getattr(job, "next_run_time", None):  # it may not be a tick of the new trigger
                     changes.setdefault("next_run_time", trigger.get_next_fire_time(None, datetime.now(self.timezone)))
             _check_options(changes, changes.get("trigger", job.trigger))
-            job = super().modify_job(job_id, jobstore, **changes)
-            if changes.get("next_run_time", undefined) is None:  # paused
-                self._runner.discard(job_id)
-        return job
+            return super().modify_job(job_id, jobstore, **changes)
 
-    def remove_job(self, job_id: str, jobstore: str | None = None) -> None:
+    def _process_jobs(self) -> float | None:
+        for job in self.get_jobs() if self.state == base.STATE_RUNNING else ():
+            if job.id not in self._seen_job_ids and (due := job.next_run_time):
+                until = min(current_time(), to_millis(due) - 1)
+                self._runner.catch_up(self._lookup_executor("default").convert(job), until)
+            self._seen_job_ids.add(job.id)
+        if super()._process_jobs() is None:
+            return None
+        # APScheduler's own delay can be a difference of local times, which is wrong when the UTC offset changes.
         with self._jobstores_lock:
-            job, _ = self._lookup_job(job_id, jobstore)
-            super().remove_job(job_id, jobstore)
-            # APScheduler itself removes a job as soon as it has submitted the last tick.
-            if job.trigger.schedule.next_tick(current_time()):
-                self._runner.discard(job_id)
-
-    def remove_all_jobs(self, jobstore: str | None = None) -> None:
-        super().remove_all_jobs(jobstore)
-        self._runner.discard()
-
-    def pause(self) -> None:
-        super().pause()
-        with self._jobstores_lock:  # which the scheduler holds while it submits ticks
-            self._runner.discard()
-
-    def resume(self) -> None:
-        with self._jobstores_lock:
-            for job in self.get_jobs() if self.state == base.STATE_PAUSED else ():
-                if job.next_run_time:
-                    job.resume()  # skips the ticks that were due during the pause
-        super().resume()
-
-    def _process_jobs(self) -> Any:
-        with self._jobstores_lock:
-            while self._new_job_ids and self.state == base.STATE_RUNNING:
-                job = self.get_job(self._new_job_ids.pop())
-                if job and job.next_run_time:
-                    until = min(current_time(), to_millis(job.next_run_time) - 1)
-                    self._runner.catch_up(self._executor.convert(job), until)
-        return super()._process_jobs()
+            due = self._lookup_jobstore("default").get_next_run_time()
+        return min(max(0, to_millis(due) - current_time()) / 1000, MAX_SLEEP) if due else None
 
 
-def _check_options(options: dict[str, Any], trigger: Trigger | None) -> None:
+def _check_options(options: dict[str, Any], trigger: _Trigger | None) -> None:
     if options.get("executor", "default") != "default":
-        raise InvalidRequestError("another executor would run the job on every replica; remove the option")
+        raise InvalidRequestError("only the default executor is supported; remove the executor argument")
     if options.get("max_instances", 1) not in (1, undefined):
         raise InvalidRequestError("the ticks of a job run one at a time; remove max_instances")
     at = options.get("next_run_time")

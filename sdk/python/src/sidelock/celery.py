@@ -1,7 +1,6 @@
 """A Celery beat scheduler that runs on several replicas, and sends each due task once (issue 67).
 
-    app.conf.beat_scheduler = "sidelock.celery:Scheduler"
-    app.conf.sidelock_prefix = "shop"
+    celery -A shop beat --scheduler sidelock.celery:Scheduler
 
 See docs/guides/python-schedulers.md for the guarantees.
 """
@@ -19,13 +18,14 @@ from typing import Any
 from celery import beat, schedules, signals
 
 from ._errors import InvalidRequestError
-from ._scheduling.runner import Job, Runner, Tick, Work
+from ._options import to_seconds
+from ._scheduling.pool import Pool
+from ._scheduling.runner import MAX_SLEEP, Job, Runner, Tick, Work
 from ._scheduling.schedules import CronSchedule, IntervalSchedule, Schedule, current_time
 
 __all__ = ["Scheduler"]
 
-_SEND_TIMEOUT = 30  # seconds, so that a replica whose broker connection hangs does not block the others
-_MAX_SLEEP = 5.0  # seconds, so that a step of the clock is noticed
+_SEND_TIMEOUT = 30  # seconds, so that a replica that hangs in a publish does not block the others
 _MAX_DAYS_BETWEEN_MATCHES = 40 * 366  # for February 29 on a given weekday
 
 
@@ -35,6 +35,7 @@ class Scheduler(beat.Scheduler):
     It reads these settings of the Celery app:
         sidelock_prefix: Required. The lock of an entry is named PREFIX/ENTRY.
         sidelock_client: A Client. The default is configured by the environment.
+        sidelock_coalesce: Whether only the latest of several missed ticks is sent. Defaults to True.
         sidelock_max_attempts: How many times a tick may be sent until that succeeds. Defaults to 1.
         sidelock_ttl: For how many seconds a failed machine can delay an entry. Defaults to a tenth of
             the period, from 15 s to 5 minutes.
@@ -47,11 +48,14 @@ class Scheduler(beat.Scheduler):
         setting = app.conf.get
         if not (prefix := setting("sidelock_prefix")):
             raise InvalidRequestError("set app.conf.sidelock_prefix to a name that only this application uses")
+        if (kwargs.get("schedule_filename") or app.conf.beat_schedule_filename) != "celerybeat-schedule":
+            raise InvalidRequestError("the cluster stores the schedule; remove beat_schedule_filename and --schedule")
         max_attempts = setting("sidelock_max_attempts", 1)
         self._runner = Runner(prefix, setting("sidelock_client"), max_attempts, setting("sidelock_ttl"), _SEND_TIMEOUT)
-        self._entries: dict[str, Any] = {}  # from which the jobs were made
-        self._jobs: dict[str, Job] = {}
-        self._next_ticks: dict[str, int | None] = {}
+        self._sender = Pool(1)
+        self._send_error: Exception | None = None
+        self._next_ticks: dict[Job, int | None] = {}
+        self._checked_at = 0  # the ticks up to this time have been queued
         super().__init__(app, *args, **kwargs)
 
     def setup_schedule(self) -> None:
@@ -64,41 +68,51 @@ class Scheduler(beat.Scheduler):
     def tick(self, *args: Any, **kwargs: Any) -> float:
         """Queues the ticks that are due, and returns the seconds until the next one. It does not block."""
         now = current_time()
-        self._update_jobs(now)
-        delay: float = min(self.max_interval, _MAX_SLEEP)
-        for name, job in self._jobs.items():
-            while (due := self._next_ticks[name]) and due <= now:
-                self._runner.submit(job, due)
-                self._next_ticks[name] = job.schedule.next_tick(due)
-            if due:
-                delay = min(delay, (due - current_time()) / 1000)
-        return max(0, delay)
+        if not self.schedules_equal(self.old_schedulers, self.schedule):
+            self._load_jobs(now)
+        self._checked_at = now
+        for job, due in self._next_ticks.items():
+            times = []
+            while due and due <= now:
+                times.append(due)
+                due = self._next_ticks[job] = job.schedule.next_tick(due)
+            self._runner.submit(job, *times)
+        delays = [(due - current_time()) / 1000 for due in self._next_ticks.values() if due]
+        return max(0, min(float(self.max_interval), MAX_SLEEP, *delays))
+
+    def apply_async(self, *args: Any, **kwargs: Any) -> Any:
+        """Publishes a task, and records a failure, which apply_entry only logs."""
+        try:
+            return super().apply_async(*args, **kwargs)
+        except Exception as error:
+            self._send_error = error
+            raise
 
     def close(self) -> None:
         """Waits for the tasks that are being sent, and leaves the other ticks to the other replicas."""
         self._runner.stop()
         super().close()
 
-    def _update_jobs(self, now: int) -> None:
-        for name in self._jobs.keys() - self.schedule.keys():
-            self._runner.discard(name)
-            del self._entries[name], self._jobs[name], self._next_ticks[name]
-        for name, entry in self.schedule.items():
-            if name not in self._entries or entry != self._entries[name]:
-                self._entries[name] = copy.copy(entry)
-                self._jobs[name] = job = self._to_job(entry)
-                self._next_ticks[name] = job.schedule.next_tick(now)
+    def _load_jobs(self, now: int) -> None:
+        self.old_schedulers: dict[str, Any] = {name: copy.copy(entry) for name, entry in self.schedule.items()}
+        self._next_ticks.clear()
+        for job in map(self._to_job, self.old_schedulers.values()):
+            self._next_ticks[job] = job.schedule.next_tick(self._checked_at or now)
+            if not self._checked_at:
                 self._runner.catch_up(job, now)
 
     def _to_job(self, entry: Any) -> Job:
         self._runner.lock_name(entry.name)
-        expires = entry.options.get("expires")
+        setting = self.app.conf.get
+        deadline = setting("beat_cron_starting_deadline") if type(entry.schedule) is schedules.crontab else None
         return Job(
             entry.name,
             entry.task,
             self._to_schedule(entry),
             functools.partial(self._connect, entry),
-            max_delay=expires if isinstance(expires, (int, float)) else None,
+            self._sender,
+            coalesce=setting("sidelock_coalesce", True),
+            max_delay=None if deadline is None else to_seconds("beat_cron_starting_deadline", deadline),
         )
 
     def _to_schedule(self, entry: Any) -> Schedule:
@@ -109,6 +123,8 @@ class Scheduler(beat.Scheduler):
                 "use an interval or a crontab, without nowfun"
             )
         if type(source) is schedules.schedule:
+            if source.relative:
+                raise InvalidRequestError(f"entry {entry.name!r}: relative is not supported; use a crontab")
             return IntervalSchedule(source.run_every)
         if not self.app.conf.timezone and not self.app.conf.enable_utc:
             raise InvalidRequestError(f"entry {entry.name!r} depends on the machine's time zone; set app.conf.timezone")
@@ -121,21 +137,22 @@ class Scheduler(beat.Scheduler):
     def _connect(self, entry: Any) -> Iterator[Work]:
         """Opens a connection for one tick. An idle one could turn out to be broken only after the tick has started."""
         self.app.set_current()
-        connection = self.app.connection_for_write()
-        try:
+        with self.app.connection_for_write() as connection:
             connection.ensure_connection(max_retries=1, interval_start=0)
             yield functools.partial(self._send, entry, self.Producer(connection.default_channel, auto_declare=False))
-        finally:
-            with contextlib.suppress(Exception):  # the outcome of the tick is already decided
-                connection.release()
 
     def _send(self, entry: Any, producer: Any, tick: Tick) -> None:
         entry = copy.copy(entry)
         headers = {**(entry.options.get("headers") or {}), "sidelock_scheduled_at": tick.scheduled_at.isoformat()}
+        # Beat reads no results. The option keeps it away from the result backend, and the header is for the worker.
+        task = self.app.tasks.get(entry.task)
+        headers.setdefault("ignore_result", entry.options.get("ignore_result", bool(task and task.ignore_result)))
         # By default, Celery repeats a publish whose outcome is unknown, which can deliver the task twice.
-        entry.options = {"retry": False, **entry.options, "headers": headers}
-        self.logger.info("Scheduler: Sending due task %s (%s)", entry.name, entry.task)
-        self.apply_async(entry, producer=producer, advance=False)
+        entry.options = {"retry": False, **entry.options, "headers": headers, "ignore_result": True}
+        self._send_error = None
+        self.apply_entry(entry, producer=producer)
+        if self._send_error:
+            raise self._send_error
 
 
 def _exit_on_first_sigterm(sender: Any, **_: Any) -> None:

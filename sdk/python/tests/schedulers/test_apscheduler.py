@@ -46,13 +46,13 @@ class APSchedulerTest(support.TestCase):
         scheduler.start()
 
     def test_late_ticks_run_and_report_events(self):
-        self.start_with_past_ticks(lambda: 1 / (2 - current_tick().scheduled_at.day))
+        self.start_with_past_ticks(lambda: 1 / (2 - current_tick().scheduled_at.day), coalesce=False)
         self.assertEqual(self.events.get(timeout=TIMEOUT).retval, 1)
         self.assertIsInstance(self.events.get(timeout=TIMEOUT).exception, ZeroDivisionError)
         self.await_round("failed")
 
-    def test_explicit_coalesce_and_misfire_grace_time_apply(self):
-        self.start_with_past_ticks(lambda: None, coalesce=True, misfire_grace_time=1)
+    def test_default_coalesce_and_explicit_misfire_grace_time_apply(self):
+        self.start_with_past_ticks(lambda: None, misfire_grace_time=1)
         event = self.events.get(timeout=TIMEOUT)
         self.assertEqual((event.code, event.scheduled_run_time.day), (events.EVENT_JOB_MISSED, 2))
 
@@ -76,18 +76,39 @@ class APSchedulerTest(support.TestCase):
         scheduler.start()
         self.assertLess(self.events.get(timeout=TIMEOUT).scheduled_run_time, datetime.now(timezone.utc))
 
-    def test_pause_and_remove_discard_queued_ticks(self):
-        scheduler = self.scheduler()
-        with self.client.lock(f"{self.name}/job"):
-            job = scheduler.add_job(lambda: None, **OFTEN)
+    def test_scheduler_arguments_apply(self):
+        logger = mock.Mock()
+        scheduler = self.scheduler(
+            gconfig={"apscheduler.job_defaults.coalesce": "false"},
+            jobstores={"default": MemoryJobStore()},
+            jobstore_retry_interval=3,
+            logger=logger,
+            daemon=False,
+        )
+        scheduler.add_executor("threadpool", max_workers=1)
+        scheduler.start()
+        self.assertFalse(scheduler.add_job(lambda: None, **OFTEN).coalesce)
+        self.assertEqual((scheduler.jobstore_retry_interval, scheduler._thread.daemon), (3, False))
+        logger.info.assert_called()
+        self.assertRaisesRegex(KeyError, "No such job store", scheduler.add_job, lambda: None, jobstore="other", **OFTEN)
+
+    def test_coroutine_runs_in_the_given_event_loop(self):
+        async def job():
+            return asyncio.get_running_loop()
+
+        with contextlib.closing(asyncio.new_event_loop()) as loop:
+            scheduler = self.scheduler(AsyncIOScheduler, event_loop=loop)
+            scheduler.add_job(job, **OFTEN)
             scheduler.start()
-            eventually(lambda: scheduler._runner.workers)
-            queued = scheduler._runner.workers["job"].queue
-            for stop, resume in (job.pause, job.resume), (scheduler.pause, scheduler.resume), (job.remove, mock.Mock()):
-                eventually(lambda: len(queued) > 1)
-                stop()
-                self.assertFalse(queued)
-                resume()
+            event = loop.run_until_complete(asyncio.to_thread(self.events.get, timeout=TIMEOUT))
+            loop.run_until_complete(scheduler.aclose())
+        self.assertIs(event.retval, loop)
+
+    def test_sleep_is_short_enough_to_notice_a_step_of_the_clock(self):
+        scheduler = self.scheduler()
+        scheduler.add_job(lambda: None, "interval", days=1, start_date="2100-01-01", id="job")
+        scheduler.start()
+        self.assertEqual(scheduler._process_jobs(), 5)
 
     def test_shutdown_waits_for_a_job_that_uses_the_scheduler(self):
         scheduler = self.scheduler()
@@ -128,7 +149,8 @@ class APSchedulerTest(support.TestCase):
 
     def test_exit_of_a_multiprocessing_child_waits_for_a_running_job(self):
         output = self.run_script("""
-            import multiprocessing, support, sys, threading, warnings
+            import logging, multiprocessing, support, sys, threading, warnings
+            logging.disable(logging.WARNING)
             warnings.simplefilter("ignore")
             from sidelock.apscheduler import BackgroundScheduler
             scheduler = BackgroundScheduler(prefix=sys.argv[1], timezone="UTC")
@@ -202,7 +224,7 @@ class APSchedulerTest(support.TestCase):
                     def work(task):
                         scheduler.pause()
                         started.append(task)
-                        support.eventually(lambda: not scheduler._runner.workers["job"].holding)
+                        support.eventually(lambda: not scheduler._runner.queues)
                         print(support.lock_state(sys.argv[1] + "%2Fjob")["state"])
 
                     @scheduler.scheduled_job("interval", seconds=0.05, id="job")
@@ -382,7 +404,12 @@ class APSchedulerTest(support.TestCase):
     def test_unsafe_configuration_is_rejected(self):
         for options in (
             {"timezone": None},
-            {"executors": {"default": {"type": "threadpool"}}},
+            {"gconfig": {"shop.job_defaults.coalesce": "false"}},
+            {"executors": {"other": {"type": "threadpool"}}},
+            {"executors": {"default": {"type": "processpool"}}},
+            {"executors": {"default": {"type": "threadpool", "pool_kwargs": {"initializer": print}}}},
+            {"executors": {"default": {"type": "threadpool", "pool_kwargs": {"thread_name_prefix": "jobs"}}}},
+            {"jobstores": {"other": MemoryJobStore()}},
             {"jobstores": {"default": type("SharedStore", (MemoryJobStore,), {})()}},
             {"job_defaults": {"max_instances": 2}},
         ):

@@ -1,6 +1,7 @@
 """Replicas are runners in one process, and the tests decide which ticks each of them sees."""
 
 import contextlib
+import dataclasses
 import threading
 import unittest
 import urllib.parse
@@ -12,6 +13,7 @@ from support import LONG_TTL, TIMEOUT, eventually
 
 import sidelock
 from sidelock._scheduling.history import History, Start
+from sidelock._scheduling.pool import Pool
 from sidelock._scheduling.runner import Job, Runner
 from sidelock._scheduling.schedules import IntervalSchedule, to_millis
 
@@ -37,10 +39,10 @@ class RunnerTest(support.TestCase):
             self.ran.append(to_millis(tick.scheduled_at) // HOUR)
             self.work()
 
-        return Job("job", function_name, schedule, lambda: contextlib.nullcontext(work), **options)
+        return Job("job", function_name, schedule, lambda: contextlib.nullcontext(work), Pool(1), **options)
 
     def drain(self, runner):
-        eventually(lambda: not any(worker.queue or worker.holding for worker in runner.workers.values()))
+        eventually(lambda: not runner.queues)
 
     def run_ticks(self, hours, max_attempts=1, **options):
         """Runs the ticks on a new replica."""
@@ -155,11 +157,40 @@ class RunnerTest(support.TestCase):
         self.drain(runner)
         self.assertEqual(self.ran, [1, 3])
 
+    def test_coalesce_does_not_starve_a_job_that_starts_slowly(self):
+        def prepare():
+            runner.submit(job, 2 * HOUR, 3 * HOUR)
+            return job.prepare()
+
+        runner, job = self.replica(), self.job(coalesce=True)
+        runner.submit(dataclasses.replace(job, prepare=prepare), HOUR)
+        self.drain(runner)
+        self.assertEqual(self.ran, [1, 3])
+
+    def test_job_that_waits_for_its_lock_or_jitter_frees_its_thread(self):
+        runner, job = self.replica(), self.job()
+        with self.client.lock(f"{self.name}/held"):
+            runner.submit(dataclasses.replace(job, name="held"), HOUR)
+            runner.submit(dataclasses.replace(job, name="future", jitter=1), 10**7 * HOUR)
+            runner.submit(job, 2 * HOUR)
+            eventually(lambda: self.ran == [2])
+
+    def test_replica_without_a_free_thread_leaves_the_tick_to_others(self):
+        busy, finish = self.start_slow_tick()
+        self.addCleanup(finish.set)
+        busy.submit(dataclasses.replace(busy.queues["job"].ticks[0].job, name="other"), 7 * HOUR)
+        work = mock.Mock()
+        self.replica().submit(Job("other", "f", HOURLY, lambda: contextlib.nullcontext(work), Pool(1)), 7 * HOUR)
+        eventually(lambda: work.called)
+        finish.set()
+        self.drain(busy)
+        self.assertEqual(self.ran, [1, 2, 3])
+
     def test_stop_waits_only_for_the_running_tick(self):
         runner, finish = self.start_slow_tick()
         self.start_waiting_replica().stop()
         stopped = self.pool.submit(runner.stop)
-        eventually(lambda: not runner.workers["job"].queue)
+        eventually(lambda: not runner.queues["job"].ticks)
         self.assertFalse(stopped.done())
         finish.set()
         stopped.result(TIMEOUT)
@@ -199,7 +230,7 @@ class RunnerTest(support.TestCase):
             self.ran.append(tick)
             finish.wait()
 
-        runner.submit(Job("job", "f", HOURLY, lambda: contextlib.nullcontext(work)), HOUR)
+        runner.submit(Job("job", "f", HOURLY, lambda: contextlib.nullcontext(work), Pool(1)), HOUR)
         eventually(lambda: self.ran)
         stopper = threading.Thread(target=runner.stop)
         stopper.start()

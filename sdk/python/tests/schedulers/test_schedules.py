@@ -1,5 +1,5 @@
 import unittest
-from datetime import datetime, timedelta, timezone
+from datetime import datetime
 
 import support  # noqa: F401
 from apscheduler.triggers.cron import CronTrigger
@@ -7,8 +7,8 @@ from apscheduler.triggers.interval import IntervalTrigger
 from celery import Celery
 from celery.schedules import crontab
 
-from sidelock._scheduling.schedules import current_time, format_time, to_millis
-from sidelock._scheduling.triggers import Trigger
+from sidelock._scheduling.schedules import format_time, to_millis
+from sidelock.apscheduler import _Trigger
 from sidelock.celery import Scheduler
 
 # The zone, minute, hour, day, month and weekday, and consecutive ticks in UTC.
@@ -34,7 +34,7 @@ def celery_schedule(zone, minute, hour, day, month, weekday):
 
 
 def apscheduler_schedule(zone, *fields):
-    return Trigger(CronTrigger.from_crontab(" ".join(fields), zone)).schedule
+    return _Trigger(CronTrigger.from_crontab(" ".join(fields), zone)).schedule
 
 
 class SchedulesTest(unittest.TestCase):
@@ -49,15 +49,9 @@ class SchedulesTest(unittest.TestCase):
                             self.assertEqual(format_time(schedule.next_tick(start)), format_time(tick))
                         self.assertEqual(schedule.latest_tick(tick - 1), previous)
 
-    def test_interval_that_starts_now_counts_from_the_epoch(self):
-        start = datetime.now(timezone.utc).replace(microsecond=7) + timedelta(minutes=59)
-        schedule = Trigger(IntervalTrigger(hours=1, start_date=start)).schedule
-        now = current_time()
-        self.assertEqual(schedule.latest_tick(now), now - now % 3_600_000)
-
     def test_start_and_end_dates_apply(self):
         options = {"start_date": "2030-01-01 03:00:00", "end_date": "2030-01-02 02:00:00", "jitter": 9}
         for source in IntervalTrigger(days=1, timezone="UTC", **options), CronTrigger(hour=3, timezone="UTC", **options):
-            schedule = Trigger(source).schedule
+            schedule = _Trigger(source).schedule
             first = schedule.next_tick(0)
             self.assertEqual((format_time(first), schedule.next_tick(first)), ("2030-01-01T03:00", None))

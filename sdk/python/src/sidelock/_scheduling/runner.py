@@ -2,13 +2,12 @@
 
 Every replica queues every tick, and requests the job's lock for that tick's round. The holder records the
 start in the job's History, does the work, and reports the outcome with the release. A tick stays in the
-queue until the replica knows that it has started somewhere, so an outage only delays it.
+queue until the replica knows that it has started somewhere, or coalesces it with a later one.
 """
 
 from __future__ import annotations
 
 import atexit
-import collections
 import contextlib
 import copy
 import functools
@@ -17,8 +16,7 @@ import multiprocessing.util
 import os
 import random
 import threading
-import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from datetime import datetime
 
@@ -31,6 +29,7 @@ from .._options import DEFAULT_TTL, Duration, check_name, to_seconds
 from .._sync import log
 from .._sync import now as monotonic_now
 from .history import History, Start
+from .pool import Pool
 from .schedules import Schedule, current_time, format_time, to_datetime
 
 _MAX_ROUND_ATTEMPTS = 100  # the cluster's limit; History enforces max_attempts
@@ -38,12 +37,12 @@ _MIN_BACKLOG_WARNING = 8  # ticks
 _EXIT_PRIORITY = 100  # before multiprocessing closes the pools and queues that a job may use
 
 # These durations are in seconds.
+MAX_SLEEP = 5.0  # so that a step of the clock is noticed
 _MAX_DEFAULT_TTL = 300
-_MIN_POLL_INTERVAL = 0.05
+_MIN_POLL_INTERVAL = 0.025
 _MAX_POLL_INTERVAL = 2
 _RETRY_INTERVAL = 0.5
-_IDLE_TIMEOUT = 90  # after which a job's thread exits
-_RELEASE_TIMEOUT = 5  # for which a shutdown waits until outcomes are recorded
+_RELEASE_TIMEOUT = 5  # for which a shutdown waits until jobs that lost their locks stop, and outcomes are recorded
 
 
 @dataclass(frozen=True)
@@ -69,8 +68,9 @@ class Job:
     name: str
     function_name: str
     schedule: Schedule
-    # Provides the work. An error on entry does not count as an attempt, and leaves the tick to any replica.
+    # Provides the work before the lock is requested. An error on entry leaves the tick to any replica.
     prepare: Callable[[], contextlib.AbstractContextManager[Work]]
+    pool: Pool
     jitter: float = 0
     coalesce: bool = False
     max_delay: float | None = None
@@ -110,7 +110,7 @@ class _QueuedTick:
 
 
 class Runner:
-    """Runs the ticks of each job in order, in one thread per job. It is safe for concurrent use.
+    """Runs the ticks of each job in order, in the job's pool. It is safe for concurrent use.
 
     After max_hold seconds, the other replicas and stop no longer wait for a tick.
     """
@@ -129,8 +129,8 @@ class Runner:
         self.client = client or Client()
         self.max_attempts = max_attempts
         self.max_hold = max_hold
-        self.changed = threading.Condition()  # guards workers, and their queues and flags
-        self.workers: dict[str, _Worker] = {}
+        self.changed = threading.Condition()  # guards queues, and their ticks and flags
+        self.queues: dict[str, _JobQueue] = {}  # of the jobs that have ticks left
         self.replica = ""
         self.interrupted: set[Grant] = set()  # see hold_until_exit
         self.exit_releases: list[Callable[[], None]] = []
@@ -151,39 +151,26 @@ class Runner:
         # A process that multiprocessing has forked skips atexit.
         self._finalizer = multiprocessing.util.Finalize(None, self.stop, exitpriority=_EXIT_PRIORITY)
 
-    def submit(self, job: Job, due: int) -> None:
-        """Queues a tick. It does not block."""
-        self._enqueue(_QueuedTick(job, due, only_if_missed=False))
+    def submit(self, job: Job, *times: int, only_if_missed: bool = False) -> None:
+        """Queues the ticks that were due at the given times. It does not block."""
+        with self.changed:
+            if not self._accepting or not times:
+                return
+            if not (queue := self.queues.get(job.name)):
+                queue = _JobQueue(self, job.name)
+                job.pool.submit(queue.run())
+                self.queues[job.name] = queue
+            queue.ticks += [_QueuedTick(job, due, only_if_missed) for due in times]
+            if job.coalesce:
+                del queue.ticks[1:-1]  # replacing the first would starve a job whose start takes longer than its period
+            backlog = len(queue.ticks)
+        if backlog >= _MIN_BACKLOG_WARNING and backlog & (backlog - 1) == 0:  # each time that it doubles
+            log.warning("job %s is %d ticks behind its schedule", queue.lock_name, backlog)
 
     def catch_up(self, job: Job, at: int) -> None:
         """Queues the latest tick up to the given time, in case no replica was running when it was due."""
-        if due := job.schedule.latest_tick(at):
-            self._enqueue(_QueuedTick(job, due, only_if_missed=True))
-
-    def _enqueue(self, tick: _QueuedTick) -> None:
-        name = tick.job.name
-        with self.changed:
-            if not self._accepting:
-                return
-            if not (worker := self.workers.get(name)):
-                worker = _Worker(self, name)
-                worker.start()
-                self.workers[name] = worker
-            if tick.job.coalesce:
-                worker.queue.clear()
-            worker.queue.append(tick)
-            backlog = len(worker.queue)
-            self.changed.notify_all()
-        if backlog >= _MIN_BACKLOG_WARNING and backlog & (backlog - 1) == 0:  # each time that it doubles
-            log.warning("job %s is %d ticks behind its schedule", worker.lock_name, backlog)
-
-    def discard(self, job_name: str | None = None) -> None:
-        """Leaves the queued ticks of one job, or of all jobs, to the other replicas."""
-        with self.changed:
-            for name, worker in self.workers.items():
-                if job_name in (None, name):
-                    worker.queue.clear()
-            self.changed.notify_all()
+        if job.name not in self.queues and (due := job.schedule.latest_tick(at)):
+            self.submit(job, due, only_if_missed=True)
 
     def stop(self, wait: bool = True) -> None:
         """Starts no more ticks, limits running ones to close_timeout, and optionally waits. It is idempotent."""
@@ -191,16 +178,17 @@ class Runner:
             return
         with self.changed:
             self._accepting = False
-            self.discard()
-            # This cannot be left to atexit: Python first joins threads, and a stuck job may have started one.
-            for worker in self.workers.values():
-                if worker.hold:
-                    worker.hold.start_close_timeout()
+            for queue in self.queues.values():
+                queue.ticks.clear()
+                # This cannot be left to atexit: Python first joins threads, and a stuck job may have started one.
+                if queue.hold:
+                    queue.hold.start_close_timeout()
             if not wait:
                 return
-            others = [worker for worker in self.workers.values() if worker is not threading.current_thread()]
+            others = [queue for queue in self.queues.values() if queue.holder is not threading.current_thread()]
+            called_by_job = len(others) < len(self.queues)
             self._drain(others)
-            if threading.current_thread() not in self.workers.values() and not self.interrupted:
+            if not called_by_job and not self.interrupted:
                 atexit.unregister(self._exit)
                 self._finalizer.cancel()
 
@@ -217,113 +205,92 @@ class Runner:
         while self.exit_releases and self._pid == os.getpid():
             self.exit_releases.pop()()
 
-    def _drain(self, workers: list[_Worker]) -> None:
+    def _drain(self, queues: list[_JobQueue]) -> None:
         """Waits for running ticks. One that outlasts the close timeout loses its lock, which expires (issue 67)."""
-        timeout = 0.0
-        for worker in workers:
-            if hold := worker.hold:
-                timeout = max(timeout, min(hold.drain_until, hold.max_hold_at) - monotonic_now())
-        self.changed.wait_for(lambda: not any(w.running for w in workers), min(timeout, threading.TIMEOUT_MAX))
-        # This also gives a job that has just lost its lock the time to stop.
-        self.changed.wait_for(lambda: not any(w.holding for w in workers), _RELEASE_TIMEOUT)
+        deadlines = [min(queue.hold.drain_until, queue.hold.max_hold_at) for queue in queues if queue.hold]
+        timeout = max([0, *(deadline - monotonic_now() for deadline in deadlines)]) + _RELEASE_TIMEOUT
+        self.changed.wait_for(lambda: not any(queue.holder for queue in queues), min(timeout, threading.TIMEOUT_MAX))
 
 
-class _Worker(threading.Thread):
-    """The thread of one job. It is a daemon, so that a wait for the lock does not delay the process's exit."""
+class _JobQueue:
+    """The ticks of one job that this replica has yet to run, or to see started elsewhere."""
 
     def __init__(self, runner: Runner, job_name: str) -> None:
-        super().__init__(name=f"sidelock-job-{job_name}", daemon=True)
         self.lock_name = runner.lock_name(job_name)
-        self.queue: collections.deque[_QueuedTick] = collections.deque()
-        self.holding = False
-        self.running = False
-        self.hold: Hold | None = None  # set while application code may run under the lock
+        self.ticks: list[_QueuedTick] = []
+        self.holder: threading.Thread | None = None  # set until the lock is released
+        self.hold: Hold | None = None  # set once application code may run under the lock
         self._runner = runner
         self._job_name = job_name
         self._history = History()  # as last read from the cluster
 
-    def run(self) -> None:
-        while True:
-            try:
-                return self._run_ticks()
-            except (KeyboardInterrupt, SystemExit) as error:
-                forward_exit(error)
-                time.sleep(_RETRY_INTERVAL)  # the program may handle it and continue
-
-    def _run_ticks(self) -> None:
+    def run(self) -> Iterator[float]:
+        """Attempts the ticks until none is left, as a task of a Pool."""
         last_message = None
-        while tick := self._await_tick():
+        while tick := self._next_tick():
+            delay: float | None = _RETRY_INTERVAL
             try:
-                if self._attempt(tick):
-                    with self._runner.changed:
-                        if self._is_next(tick):
-                            self.queue.popleft()
+                delay = self._attempt(tick)
                 last_message = None
-            except Exception as error:
+            except BaseException as error:
+                forward_exit(error)  # the program may handle it and continue
                 if str(error) != last_message:  # log once per outage
                     last_message = str(error)
                     log.warning("job %s: failed to start tick %s; retrying: %r", self.lock_name, tick.round, error)
-                self._sleep(tick, _RETRY_INTERVAL)
+            with self._runner.changed:
+                if delay is None and tick in self.ticks:
+                    self.ticks.remove(tick)
+            yield delay or 0
 
-    def _await_tick(self) -> _QueuedTick | None:
+    def _next_tick(self) -> _QueuedTick | None:
         with self._runner.changed:
-            if self._runner.changed.wait_for(lambda: self.queue, _IDLE_TIMEOUT):
-                return self.queue[0]
-            del self._runner.workers[self._job_name]
-            return None
+            if not self.ticks:
+                del self._runner.queues[self._job_name]
+                return None
+            if self.ticks[-1].job.coalesce:
+                del self.ticks[:-1]
+            return self.ticks[0]
 
-    def _is_next(self, tick: _QueuedTick) -> bool:
-        return bool(self.queue) and self.queue[0] is tick
-
-    def _sleep(self, tick: _QueuedTick, seconds: float) -> bool:
-        """Returns True as soon as the tick is discarded."""
-        with self._runner.changed:
-            return self._runner.changed.wait_for(lambda: not self._is_next(tick), max(0, seconds))
-
-    def _set_flags(self, *, holding: bool, running: bool = False) -> None:
-        with self._runner.changed:
-            self.holding = holding
-            self.running = running
-            self.hold = None
-            self._runner.changed.notify_all()
-
-    def _attempt(self, tick: _QueuedTick) -> bool:
-        """Requests the lock once, and reports whether this replica is finished with the tick."""
+    def _attempt(self, tick: _QueuedTick) -> float | None:
+        """Requests the lock once. Returns the seconds until the next attempt, or None if the tick needs no other."""
         if not tick.unused_tokens and not self._history.may_start(tick.id, self._runner.max_attempts):
-            return True
-        if tick.job.jitter and self._sleep(tick, (tick.job.start_time(tick.due) - current_time()) / 1000):
-            return True
+            return None
+        if tick.job.jitter and (delay := tick.job.start_time(tick.due) - current_time()) > 0:
+            return min(delay / 1000, MAX_SLEEP)
         try:
-            grant = self._acquire(tick)
+            with tick.job.prepare() as work:
+                exit_code = self._run_and_release(tick, self._acquire(tick), work)
+            return 0 if exit_code and self._runner.max_attempts > 1 else None
         except RoundDoneError:
-            return True
+            return None
         except RoundFailedError:  # a later round has closed this one, which does not prove that the work started
             tick.failed_rounds += 1
-            return False
         except LockHeldError:
             # A fixed interval could match the job's period, and find the lock held every time.
-            self._sleep(tick, random.SystemRandom().uniform(0, tick.poll_interval))
             tick.poll_interval = min(2 * tick.poll_interval, _MAX_POLL_INTERVAL)
-            return False
+            return random.SystemRandom().uniform(0, tick.poll_interval)
         except InvalidRequestError as error:
             if error.code != "round_conflict" or tick.has_conflict:
                 raise
             if not tick.only_if_missed:  # otherwise a deployment may have renamed the function since
                 log.error("%s; unless the function was renamed, give each application its own prefix", error)
             tick.has_conflict = True  # which does not prove that the work started
-            return False
+        return 0
+
+    def _run_and_release(self, tick: _QueuedTick, grant: Grant, work: Work) -> int | None:
         exit_code = None
-        self._set_flags(holding=True)
+        self.holder = threading.current_thread()
         try:
-            exit_code = self._run_if_needed(tick, grant)
+            exit_code = self._run_if_needed(tick, grant, work)
+            return exit_code
         finally:
-            self._set_flags(holding=True, running=False)
             if exit_code and grant in self._runner.interrupted:
                 self._runner.exit_releases.append(functools.partial(self._release, tick, grant, exit_code))
             else:
                 self._release(tick, grant, exit_code)
-            self._set_flags(holding=False)
-        return not exit_code or self._runner.max_attempts == 1
+            with self._runner.changed:
+                self.holder = self.hold = None
+                self._runner.changed.notify_all()
 
     def _acquire(self, tick: _QueuedTick) -> Grant:
         job = tick.job
@@ -334,8 +301,7 @@ class _Worker(threading.Thread):
         return self._runner.client.lock(
             self.lock_name,
             ttl=ttl,
-            # A replica that froze in the lock's queue would be granted the lock, and only max_hold would free it.
-            wait=self._runner.max_hold or 0,
+            wait=0,  # a waiter would occupy a thread, and be granted the lock even if its replica froze
             max_hold=self._runner.max_hold,
             round=tick.round,
             max_attempts=_MAX_ROUND_ATTEMPTS,
@@ -352,34 +318,29 @@ class _Worker(threading.Thread):
         except SidelockError as error:
             log.warning("job %s: the outcome of tick %s may not be recorded: %s", self.lock_name, tick.round, error)
 
-    def _run_if_needed(self, tick: _QueuedTick, grant: Grant) -> int | None:
+    def _run_if_needed(self, tick: _QueuedTick, grant: Grant, work: Work) -> int | None:
         """Returns the work's exit code, or None if it did not start."""
         self._history = History.decode(grant.load())
         with self._runner.changed:
-            if not self._is_next(tick):
+            if tick not in self.ticks:
                 return None
             self.hold = grant._hold
         recorded = any(start.token in tick.unused_tokens for start in self._history.starts.values())
         if not recorded and not self._may_start(tick) or self._skip_if_late(tick):
             return None
-        with tick.job.prepare() as work:
-            with self._runner.changed:
-                if not self._is_next(tick):
-                    return None
-                self.running = True
-            if not recorded:
-                tick.unused_tokens.add(grant.token)
-                self._record_start(tick, grant)
-            grant.check()
-            tick.unused_tokens.clear()
-            try:
-                work(Tick(to_datetime(tick.due), grant))
-            except BaseException as error:  # a job that calls sys.exit must not end every replica in turn
-                log.exception("job %s: tick %s failed", self.lock_name, tick.round)
-                if not isinstance(error, Exception) and is_from_signal(error):
-                    forward_exit(error)
-                return 1
-            return 0
+        if not recorded:
+            tick.unused_tokens.add(grant.token)
+            self._record_start(tick, grant)
+        grant.check()
+        tick.unused_tokens.clear()
+        try:
+            work(Tick(to_datetime(tick.due), grant))
+        except BaseException as error:  # a job that calls sys.exit must not end every replica in turn
+            log.exception("job %s: tick %s failed", self.lock_name, tick.round)
+            if not isinstance(error, Exception) and is_from_signal(error):
+                forward_exit(error)
+            return 1
+        return 0
 
     def _may_start(self, tick: _QueuedTick) -> bool:
         if tick.only_if_missed and tick.id != self._history.last_started:
