@@ -90,7 +90,8 @@ class APSchedulerTest(support.TestCase):
         self.assertFalse(scheduler.add_job(lambda: None, **OFTEN).coalesce)
         self.assertEqual((scheduler.jobstore_retry_interval, scheduler._thread.daemon), (3, False))
         logger.info.assert_called()
-        self.assertRaisesRegex(KeyError, "No such job store", scheduler.add_job, lambda: None, jobstore="other", **OFTEN)
+        with self.assertRaisesRegex(KeyError, "No such job store"):
+            scheduler.add_job(lambda: None, jobstore="other", **OFTEN)
 
     def test_coroutine_runs_in_the_given_event_loop(self):
         async def job():
