@@ -45,6 +45,7 @@ const (
 	CodeInvalidConsistency   = "invalid_consistency"
 	CodeUnauthenticated      = "unauthenticated"
 	CodeForbidden            = "forbidden"
+	CodeCertificateExpired   = "certificate_expired" // or not yet valid, like the TLS alert of that name
 	CodeStaleConnection      = "stale_connection"
 	CodeHostNotAllowed       = "host_not_allowed"
 	CodeCrossOrigin          = "cross_origin"

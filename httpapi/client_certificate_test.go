@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"io"
+	"log/slog"
 	"net"
 	"net/http"
 	"slices"
@@ -117,9 +118,10 @@ func TestClientCertificate_AccessMatrix_ReturnsExpectedResponses(t *testing.T) {
 			{foreign, read, 401, "not trusted"},
 			{foreign, getRequest("/v1/kv/web"), 401, "not trusted"},
 			{issuedBy(s.ca), read, 401, "not trusted"},
-			{issuedBy(s.clientCA.NewIntermediate(t, yesterday)), read, 401, "not trusted"},
-			{s.issue(webURI, yesterday), read, 401, "has expired"},
-			{s.issue(webURI, testca.ExpiresAt(time.Now().Add(48*time.Hour))), read, 401, "not yet valid"},
+			{issuedBy(s.clientCA.NewIntermediate(t, yesterday)), read, 503, "one of its CAs"},
+			{s.issue(webURI, yesterday), read, 503, "certificate_expired"},
+			{s.issue(webURI, yesterday), getRequest("/v1/kv/web"), 500, "has expired"},
+			{s.issue(webURI, testca.ExpiresAt(time.Now().Add(48*time.Hour))), read, 503, "not yet valid"},
 			{s.issue("former.example.org"), read, 401, "former expired"},
 			{s.issue(webURI + "/x"), read, 401, "matches no"},
 			{s.issue("*.example.org"), read, 401, "matches no"},
@@ -221,10 +223,32 @@ func TestClientCertificate_InvalidatedWhileConnected_EndsAccessWithoutRelease(t 
 				if !wantResponseOn(t, idle, rawPost("/v1/locks/web"), tt.status, tt.code).Close {
 					t.Error("the connection was kept alive")
 				}
-				wantResponseOn(t, dial(), rawPost("/v1/locks/web"), 401, "unauthenticated")
+				status, code := 401, "unauthenticated"
+				if min(tt.leafTTL, tt.issuerTTL) == lifetime {
+					status, code = 503, "certificate_expired"
+				}
+				wantResponseOn(t, dial(), rawPost("/v1/locks/web"), status, code)
 			})
 		})
 	}
+}
+
+func TestClientCertificate_RootExpired_IsRetryableAndAudited(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var audit strings.Builder
+		s := serveMutualTLS(t, httpapi.Config{Node: newFakeNode(), AuditLogger: slog.New(slog.NewTextHandler(&audit, nil))})
+		root := s.clientCA.NewIntermediate(t, testca.ExpiresAt(time.Now()))
+		s.trust(root.PEM())
+		cert := root.IssueClientCert(t, webURI).Parse(t)
+		cert.Certificate = cert.Certificate[:1]
+		if !wantResponseOn(t, s.dialerWith(cert)(), getRequest("/v1/locks/web"), 503, `"retryable":true`).Close {
+			t.Error("the connection was kept alive, so a retry would present the same certificate")
+		}
+		synctest.Wait()
+		if !strings.Contains(audit.String(), "certificate_expired") {
+			t.Errorf("the audit log lacks the rejection: %q", audit.String())
+		}
+	})
 }
 
 func TestClientCertificate_HalfwayToExpiry_EndsKeepAlive(t *testing.T) {

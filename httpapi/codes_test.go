@@ -13,7 +13,7 @@ import (
 func allCodes() []lease.Code {
 	own := []lease.Code{
 		api.CodeInvalidWait, api.CodeInvalidMode, api.CodeInvalidConsistency, api.CodeUnauthenticated, api.CodeHostNotAllowed,
-		api.CodeStaleConnection,
+		api.CodeCertificateExpired, api.CodeStaleConnection,
 		api.CodeCrossOrigin, api.CodeNotFound, api.CodeMethodNotAllowed, api.CodeBodyTooLarge, api.CodeUnsupportedMediaType, api.CodeTooManyRequests,
 		api.CodeNotLeader, api.CodeInternal, api.CodeNoValue, api.CodeNoSuchMember, api.CodeNotAMember, api.CodeLastVoter,
 		api.CodeWouldLoseQuorum,
@@ -39,7 +39,8 @@ func TestErrorCodes_HaveDocumentedStatus(t *testing.T) {
 		423: {lease.LockHeld, lease.WaitTimeout},
 		429: {lease.TooManyWaiters, lease.TooManyLeases, lease.QuotaExceeded, lease.ValueQuotaExceeded, raftnode.CodeOverloaded, api.CodeTooManyRequests},
 		500: {api.CodeInternal},
-		503: {api.CodeStaleConnection, raftnode.CodeNoLeader, raftnode.CodeNoQuorum, raftnode.CodeNodeNotReady, raftnode.CodeDraining, api.CodeNotLeader},
+		503: {api.CodeCertificateExpired, api.CodeStaleConnection,
+			raftnode.CodeNoLeader, raftnode.CodeNoQuorum, raftnode.CodeNodeNotReady, raftnode.CodeDraining, api.CodeNotLeader},
 		504: {raftnode.CodeOutcomeUnknown},
 	}
 	for _, code := range allCodes() {

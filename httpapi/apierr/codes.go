@@ -42,6 +42,7 @@ var errorCodeTable = map[lease.Code]errorCodeInfo{
 	api.CodeInvalidMode:        {400, ""},
 	api.CodeInvalidConsistency: {400, ""},
 	api.CodeUnauthenticated:    {401, "missing API key; send the header Authorization: Bearer KEY"},
+	api.CodeCertificateExpired: {503, "the client certificate has expired or is not yet valid; renew it"},
 	api.CodeStaleConnection:    {503, "the client certificate of this connection has expired, or its CA was removed; retry on a new connection"},
 	api.CodeForbidden:          {403, "this operation is not allowed here"},
 	api.CodeHostNotAllowed:     {403, "the Host header must be localhost, an IP address, or a name listed in --allow-host"},
@@ -112,7 +113,9 @@ func Retryable(code lease.Code) bool {
 }
 
 // IsDenial reports whether the code is an authentication or authorization failure.
-func IsDenial(code lease.Code) bool { return Status(code) == 401 || Status(code) == 403 }
+func IsDenial(code lease.Code) bool {
+	return Status(code) == 401 || Status(code) == 403 || code == api.CodeCertificateExpired
+}
 
 // MetricLabel returns the value of the "code" label in metrics.
 func MetricLabel(code lease.Code) string { return cmp.Or(string(code), "ok") }

@@ -2,6 +2,7 @@ package keys
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/x509"
 	"encoding/pem"
@@ -23,6 +24,7 @@ type ClientCAs struct {
 
 // caBundle is the content of one version of the CA file.
 type caBundle struct {
+	certs      []*x509.Certificate
 	pool       *x509.CertPool
 	trustByDER map[string]caTrust
 }
@@ -46,7 +48,7 @@ func (c *ClientCAs) Load(file []byte) error {
 	if bundle := c.current.Load(); bundle != nil {
 		previous = bundle.trustByDER
 	}
-	loaded := &caBundle{pool: x509.NewCertPool(), trustByDER: map[string]caTrust{}}
+	loaded := &caBundle{certs: certs, pool: x509.NewCertPool(), trustByDER: map[string]caTrust{}}
 	for _, cert := range certs {
 		trust, retained := previous[string(cert.Raw)]
 		if !retained {
@@ -84,14 +86,13 @@ func (c *ClientCAs) Pool() *x509.CertPool { return c.current.Load().pool }
 
 // Verify checks that chain, which starts with the leaf and must not be empty, is currently valid for a TLS client. The
 // TLS handshake must have proved that the client has the private key. The error is meant for that client, and contains
-// no text from its certificates.
+// no text from its certificates. It matches [ErrCertificateExpired] if a renewal or the passage of time may fix it.
 func (c *ClientCAs) Verify(chain []*x509.Certificate) (*ClientCertificate, error) {
 	bundle := c.current.Load()
 	leaf := chain[0]
 	now := time.Now()
-	if now.Before(leaf.NotBefore) || !now.Before(leaf.NotAfter) {
-		return nil, fmt.Errorf("client certificate has expired or is not yet valid: it is valid from %s to %s; renew it",
-			leaf.NotBefore.Format(time.RFC3339), leaf.NotAfter.Format(time.RFC3339))
+	if err := checkValidityPeriod(leaf, "it", now); err != nil {
+		return nil, err
 	}
 	verifyAt := now.Add(time.Nanosecond) // unlike IsStale, package x509 accepts the instant of expiry
 	paths, err := leaf.Verify(x509.VerifyOptions{
@@ -103,8 +104,7 @@ func (c *ClientCAs) Verify(chain []*x509.Certificate) (*ClientCertificate, error
 	if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.IncompatibleUsage {
 		return nil, errors.New("client certificate must have the extended key usage clientAuth")
 	} else if err != nil {
-		return nil, errors.New("client certificate is not trusted: it needs a complete and unexpired chain to a CA " +
-			"in this sidecar's --api-client-ca")
+		return nil, cmp.Or(bundle.checkIssuerValidity(chain, now), errCertificateUntrusted)
 	}
 	path := slices.MaxFunc(paths, func(a, b []*x509.Certificate) int { return chainExpiry(a).Compare(chainExpiry(b)) })
 	return &ClientCertificate{
@@ -112,6 +112,34 @@ func (c *ClientCAs) Verify(chain []*x509.Certificate) (*ClientCertificate, error
 		sans:      subjectAltNames(leaf),
 		caContext: bundle.trustByDER[string(path[len(path)-1].Raw)].ctx,
 	}, nil
+}
+
+// ErrCertificateExpired indicates that a client certificate or one of its CAs is outside its validity period.
+var ErrCertificateExpired = errors.New("client certificate has expired or is not yet valid")
+
+var errCertificateUntrusted = errors.New("client certificate is not trusted: it needs a complete chain to a CA " +
+	"in this sidecar's --api-client-ca")
+
+func checkValidityPeriod(cert *x509.Certificate, subject string, now time.Time) error {
+	if now.Before(cert.NotBefore) || !now.Before(cert.NotAfter) {
+		return fmt.Errorf("%w: %s is valid from %s to %s; renew it, or check the clocks", ErrCertificateExpired,
+			subject, cert.NotBefore.Format(time.RFC3339), cert.NotAfter.Format(time.RFC3339))
+	}
+	return nil
+}
+
+// checkIssuerValidity returns an error if a CA that chain names is outside its validity period. It checks no signatures,
+// so it can only explain why a chain was rejected.
+func (b *caBundle) checkIssuerValidity(chain []*x509.Certificate, now time.Time) error {
+	for _, ca := range slices.Concat(chain[1:], b.certs) {
+		if !slices.ContainsFunc(chain, func(c *x509.Certificate) bool { return bytes.Equal(c.RawIssuer, ca.RawSubject) }) {
+			continue
+		}
+		if err := checkValidityPeriod(ca, "one of its CAs", now); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // trustedIntermediates returns those of a client's intermediate CAs that descend from the bundle. It works downward

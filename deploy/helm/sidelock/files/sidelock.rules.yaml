@@ -278,7 +278,7 @@ groups:
           runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockqueuegrowing
 
       - alert: SidelockRequestsRejected
-        expr: sum by (job, op, code) (increase(sidelock_requests_total{code=~"quota_exceeded|value_quota_exceeded|too_many_waiters|too_many_requests|overloaded|unauthenticated|forbidden|host_not_allowed"}[5m])) > 0
+        expr: sum by (job, op, code) (increase(sidelock_requests_total{code=~"quota_exceeded|value_quota_exceeded|too_many_waiters|too_many_requests|overloaded|unauthenticated|certificate_expired|forbidden|host_not_allowed"}[5m])) > 0
         for: 5m # clients retry after an isolated rejection
         labels: {severity: warning}
         annotations:
