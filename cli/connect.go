@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"net/url"
-	"os"
 	"path/filepath"
 	"strings"
 	"time"
@@ -73,11 +72,7 @@ func (f *clientFlags) newClient(inv *invocation, options ...client.Option) (*cli
 		options = append(options, client.WithAPIKey(key))
 	}
 	if f.APICA != "" {
-		pem, err := os.ReadFile(f.APICA)
-		if err != nil {
-			return nil, inv.flagError("api-ca", "%v", err)
-		}
-		options = append(options, client.WithCA(pem))
+		options = append(options, client.WithCAFile(f.APICA))
 	}
 	if err := inv.requireFlagsTogether("api-client-cert", "api-client-key"); err != nil {
 		return nil, err

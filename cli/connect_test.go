@@ -151,7 +151,7 @@ func TestCredentials_Invalid_IsUsageError(t *testing.T) {
 		"no key in it":      {nil, []string{"--api-key-file", junk}, []string{junk + " must contain exactly one API key"}},
 		"a broken key":      {[]string{"SIDELOCK_API_KEY=a b c"}, nil, []string{"API key is empty or contains invalid characters"}},
 		"two keys":          {[]string{"SIDELOCK_API_KEY=" + testKey, "SIDELOCK_API_KEY_FILE=" + key}, nil, []string{"SIDELOCK_API_KEY is set too"}},
-		"no authority":      {nil, []string{"--api-ca", ca + ".none", "--server", "https://localhost"}, []string{"--api-ca: open"}},
+		"no authority":      {nil, []string{"--api-ca", ca + ".none", "--server", "https://localhost"}, []string{"failed to read the CA certificates", ca + ".none"}},
 		"no certificate":    {nil, []string{"--api-ca", junk, "--server", "https://localhost"}, []string{"no PEM-encoded CA certificate"}},
 		"plain http":        {nil, []string{"--server", defaultServer, "--api-ca", ca}, []string{`require an https:// address, got "http://localhost:5625"`}},
 		"a socket":          {nil, []string{"--api-ca", ca, "--server", "unix:///run/x"}, []string{"require an https:// address"}},

@@ -206,8 +206,10 @@ func (inv *invocation) adviceForError(err error) string {
 	case errorCode(err) == api.CodeUnauthenticated:
 		return "pass a key file with --api-key-file (also to any enclosing `sidelock run`), or set $" +
 			apiKeyEnvVar
-	case errors.Is(err, http.ErrSchemeMismatch):
+	case errors.Is(err, http.ErrSchemeMismatch), errorCode(err) == api.CodeCertificateExpired:
 		return ""
+	case untrusted && unavailable: // it is outside its validity period
+		return "renew the sidecar's --api-tls-cert, or check the clocks"
 	case errors.Is(err, client.ErrUnexpectedResponse):
 		return "check --server, which is " + inv.serverURL
 	case unavailable && responded:

@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"crypto/tls"
+	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -226,18 +228,19 @@ func TestProgress_NewFailureKind_IsReported(t *testing.T) {
 	refusal := func(code string) error { return &client.Error{Code: code} }
 	dial := &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
 	for i := range 10 {
-		for _, err := range []error{fmt.Errorf("port %d: %w", i, io.EOF), refusal(api.CodeUnauthenticated), refusal(api.CodeNoLeader), dial} {
+		for _, err := range []error{fmt.Errorf("port %d: %w", i, io.EOF), refusal(api.CodeUnauthenticated), refusal(api.CodeNoLeader), dial,
+			&tls.CertificateVerificationError{Err: x509.UnknownAuthorityError{}}} {
 			progress.reportFailure(err)
 		}
 	}
 	progress.out.Flush()
-	if n := strings.Count(log.String(), "trying again\n"); n != 4 {
+	if n := strings.Count(log.String(), "trying again\n"); n != 5 {
 		t.Errorf("%d lines instead of one for each reason:\n%s", n, &log)
 	}
 	progress.recordSuccess()
 	progress.reportFailure(dial)
 	progress.out.Flush()
-	if n := strings.Count(log.String(), "trying again\n"); n != 5 {
+	if n := strings.Count(log.String(), "trying again\n"); n != 6 {
 		t.Errorf("%d lines: the next outage was not reported", n)
 	}
 }

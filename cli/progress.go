@@ -2,6 +2,8 @@ package cli
 
 import (
 	"context"
+	"crypto/tls"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -37,6 +39,7 @@ type progressReporter struct {
 type failureKind struct {
 	code      string // code of the sidecar's error response
 	connected bool   // a connection to the sidecar was established
+	untrusted bool   // the sidecar's certificate was rejected
 }
 
 func newProgressReporter(inv *invocation, giveUp context.CancelCauseFunc) *progressReporter {
@@ -90,7 +93,8 @@ func (p *progressReporter) isFailing() bool {
 // sidecar container that starts slightly after the command. Once a sidecar has been reached, the command is never
 // aborted, because that sidecar is presumably just restarting.
 func (p *progressReporter) reportFailure(err error) {
-	kind := failureKind{errorCode(err), !dialFailed(err)}
+	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
+	kind := failureKind{code: errorCode(err), connected: !dialFailed(err), untrusted: untrusted}
 	report := p.shouldReport(kind)
 	p.mu.Lock()
 	deadline := p.waitDeadlineText

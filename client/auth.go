@@ -57,10 +57,10 @@ func readAPIKey(path string) (string, error) {
 	return key, nil
 }
 
-// setAuthHeader adds the API key to req. If the client certificate has been renewed, it also closes the idle connections,
-// so that req is sent with the new one. A pipeline is never idle.
+// setAuthHeader adds the API key to req. It also reloads the TLS files. If they have changed, it closes the idle
+// connections, which still have the old certificates. A pipeline is never idle.
 func (c *Client) setAuthHeader(req *http.Request) error {
-	if c.clientCert != nil && c.clientCert.reload() {
+	if c.tlsFiles != nil && c.tlsFiles.reload() {
 		c.httpClient.CloseIdleConnections()
 	}
 	if c.apiKey == nil {

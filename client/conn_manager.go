@@ -53,6 +53,7 @@ type connManager struct {
 	monitorRunning  bool      // the monitor goroutine is running
 
 	consecutiveFailures   int           // consecutive pipeline failures
+	lastPipelineErr       error         // why the latest pipeline has failed, if none has responded since
 	handshakeTimedOut     bool          // the latest pipeline to close failed with errHandshakeTimeout
 	reconnectAt           time.Time     // earliest time to open another pipeline
 	unaryFallbackDuration time.Duration // length of the latest unary fallback period
@@ -204,6 +205,7 @@ func (cm *connManager) handlePipelineClosed(p *pipeline, err error) {
 // must hold mu.
 func (cm *connManager) scheduleReconnect(p *pipeline, err error) {
 	cm.client.balancer.rotateAddrs(p.balancerAddrs)
+	cm.lastPipelineErr = err
 	limit := forever
 	reported := cm.activePipeline != nil
 	for h := range cm.holds {
@@ -253,6 +255,7 @@ func (cm *connManager) handleKeepAliveResponse(p *pipeline, msg *pipelineMessage
 	if msg == nil {
 		return
 	}
+	cm.lastPipelineErr = nil
 	p.pendingKeepAlives--
 	p.timeAwaitingResponse = 0
 	for _, valid := range msg.Holds {
@@ -430,7 +433,7 @@ func (cm *connManager) enforceDeadlinesDuringResync(now dualClockInstant) time.D
 		if validity > grace {
 			nearest = min(nearest, validity-grace)
 		} else {
-			h.cancelAsLost(h.newLostError(reasonDeadline, ""))
+			h.cancelAsLost(h.newDeadlineError())
 		}
 	}
 	return nearest

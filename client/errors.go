@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -36,8 +37,9 @@ var (
 	ErrLost = errors.New("no longer held")
 	// ErrStaleToken indicates that the fencing token does not belong to a current holder.
 	ErrStaleToken = errors.New("stale token")
-	// ErrUnavailable indicates that no sidecar could serve the request before the client stopped retrying: either
-	// none responded, or the status was 502, 503 or 504. The same request may succeed later.
+	// ErrUnavailable indicates that no sidecar could serve the request before the client stopped retrying: none
+	// responded, the status was 502, 503 or 504, or a certificate was outside its validity period. The same request may
+	// succeed later.
 	ErrUnavailable = errors.New("unavailable")
 	// ErrOutcomeUnknown indicates that the request may have taken effect. Either a sidecar reported an unknown outcome,
 	// or no response arrived before the connection broke or the context was done. If the request created a lease, that
@@ -211,21 +213,23 @@ type LostError struct {
 	Name    string // comma-separated for locks acquired together
 	Token   uint64
 	Reason  string
-	Message string
+	Message string // details, if any; for "deadline", why the latest attempt to renew has failed
 }
 
 // Error returns a message that describes what was lost and why.
 func (e *LostError) Error() string {
 	what := fmt.Sprintf("%s %s (token %d)", e.Kind, e.Name, e.Token)
-	switch {
-	case e.Reason == reasonDeadline:
-		return fmt.Sprintf("sidelock: %s is considered lost: no sidecar confirmed the lease before the safe deadline", what)
-	case e.Reason == reasonTransferred:
+	text := fmt.Sprintf("sidelock: %s is lost: %s", what, e.Reason)
+	switch e.Reason {
+	case reasonDeadline:
+		text = fmt.Sprintf("sidelock: %s is considered lost: no sidecar confirmed the lease before the safe deadline", what)
+	case reasonTransferred:
 		return fmt.Sprintf("sidelock: %s is being transferred to another candidate", what)
-	case e.Message != "":
-		return fmt.Sprintf("sidelock: %s is lost: %s: %s", what, e.Reason, e.Message)
 	}
-	return fmt.Sprintf("sidelock: %s is lost: %s", what, e.Reason)
+	if e.Message != "" {
+		text += ": " + e.Message
+	}
+	return text
 }
 
 // Is reports whether target is [ErrLost].
@@ -271,6 +275,8 @@ func tlsErrorHint(err error) string {
 	var certificate *tls.CertificateVerificationError
 	var record tls.RecordHeaderError
 	switch {
+	case isCertificateExpired(err):
+		return "sidecar's certificate is outside its validity period"
 	case errors.As(err, &certificate):
 		return "sidecar's certificate is not trusted"
 	case errors.Is(err, http.ErrSchemeMismatch), errors.As(err, &record):
@@ -279,8 +285,14 @@ func tlsErrorHint(err error) string {
 	return ""
 }
 
+// isCertificateExpired reports whether the sidecar's certificate has expired or is not yet valid.
+func isCertificateExpired(err error) bool {
+	var invalid x509.CertificateInvalidError
+	return errors.As(err, &invalid) && invalid.Reason == x509.Expired
+}
+
 func (e *unreachableError) Is(target error) bool {
-	return target == ErrUnavailable && !isPermissionOrTLSError(e.err)
+	return target == ErrUnavailable && (!isPermissionOrTLSError(e.err) || isCertificateExpired(e.err))
 }
 
 func (e *unreachableError) Unwrap() error { return e.err }

@@ -613,6 +613,9 @@ func (p *pipeline) runUnaryHold(ctx context.Context, req *pipelineRequest) {
 		case ctx.Err() != nil:
 			return
 		case err != nil && r.method == http.MethodPut && isRetryable(err):
+			p.connManager.mu.Lock()
+			req.hold.lastErr = err
+			p.connManager.mu.Unlock()
 			failures++
 			delay = min(retryBackoff(failures, err), cmp.Or(r.timeout, initialBackoff))
 		case err != nil:

@@ -3,102 +3,163 @@ package client
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/pem"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
+	"net/http/httptrace"
 	"os"
 	"sync"
-	"time"
+	"sync/atomic"
 )
 
-// WithCA verifies the sidecar's certificate against the given PEM-encoded CA certificates instead of the system
-// roots. It implies TLS: an address without a scheme means https://, and [New] rejects any other scheme. For a TLS
+// WithCAFile verifies the sidecar's certificate against the CA certificates in a PEM file instead of the system roots.
+// It implies TLS: an address without a scheme means https://, and [New] rejects any other scheme. For a TLS
 // configuration that the options do not cover, use [WithTransport].
-func WithCA(pem []byte) Option {
+//
+// All TLS files are read again for each new connection, so they can be replaced while locks are held. [New] fails if
+// they cannot be loaded. If that happens later, as in the middle of a renewal, the client logs a warning and uses their
+// previous content. A certificate of either side that has expired or is not yet valid causes [ErrUnavailable], which
+// the client retries like any outage.
+func WithCAFile(path string) Option {
 	return func(c *Client) {
-		pool := x509.NewCertPool()
-		if !pool.AppendCertsFromPEM(pem) {
-			c.optionErr = errors.Join(c.optionErr, errors.New("no PEM-encoded CA certificate found"))
-			return
-		}
-		c.tlsConfig = cmp.Or(c.tlsConfig, new(tls.Config))
-		c.tlsConfig.RootCAs = pool
+		c.tlsFiles = cmp.Or(c.tlsFiles, new(tlsFiles))
+		c.tlsFiles.readCA = func() ([]byte, error) { return readPEMFile(path) }
+	}
+}
+
+// WithCA is like [WithCAFile], for PEM-encoded CA certificates that never change.
+func WithCA(certificates []byte) Option {
+	certificates = bytes.Clone(certificates)
+	return func(c *Client) {
+		c.tlsFiles = cmp.Or(c.tlsFiles, new(tlsFiles))
+		c.tlsFiles.readCA = func() ([]byte, error) { return certificates, nil }
 	}
 }
 
 // WithClientCertificate authenticates with a certificate instead of an API key, to a sidecar that was started with
-// --api-client-ca. certFile holds the chain, leaf first, and keyFile the unencrypted private key, both in PEM format.
-// [New] fails unless they match. Like [WithCA], this option implies TLS.
-//
-// The files are reread for every request, so the certificate can be renewed while locks are held. While they are
-// unreadable or do not match, as in the middle of a renewal, the client uses the previous pair until that expires.
+// --api-client-ca. certFile holds the chain, leaf first, and keyFile the matching unencrypted private key, both in PEM
+// format. This option implies TLS, and the files can be replaced, as described for [WithCAFile].
 func WithClientCertificate(certFile, keyFile string) Option {
 	return func(c *Client) {
-		c.clientCert = &clientCertificate{certFile: certFile, keyFile: keyFile}
-		c.clientCert.reload()
-		c.optionErr = errors.Join(c.optionErr, c.clientCert.loadErr)
-		c.tlsConfig = cmp.Or(c.tlsConfig, new(tls.Config))
-		c.tlsConfig.GetClientCertificate = c.clientCert.get
+		if certFile == "" || keyFile == "" {
+			c.optionErr = errors.Join(c.optionErr, errors.New("set both the client certificate file and its key file, or neither"))
+		}
+		c.tlsFiles = cmp.Or(c.tlsFiles, new(tlsFiles))
+		c.tlsFiles.certFile = certFile
+		c.tlsFiles.keyFile = keyFile
 	}
 }
 
-// clientCertificate is the latest matching pair from a certificate file and a key file. It is safe for concurrent use.
-type clientCertificate struct {
-	certFile, keyFile string
+// tlsFiles turns the CA certificates and the client certificate into a TLS configuration.
+type tlsFiles struct {
+	readCA            func() ([]byte, error) // nil selects the system roots
+	certFile, keyFile string                 // empty if there is no client certificate
 
-	mu              sync.Mutex
-	pair            *tls.Certificate
-	certPEM, keyPEM []byte // from which pair was loaded
-	loadErr         error  // of the latest reload
+	config atomic.Pointer[tls.Config] // from the latest successful load
+
+	mu      sync.Mutex
+	content tlsContent // from which config was built
+	failing bool       // the latest reload has failed
 }
 
-// reload reads the files, and reports whether it has replaced the pair.
-func (c *clientCertificate) reload() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	previous := c.pair
-	c.loadErr = nil
-	if err := c.loadLocked(); err != nil {
-		c.loadErr = fmt.Errorf("failed to load the client certificate %s with the key %s: %w", c.certFile, c.keyFile, err)
+// tlsContent is the content of the files, in PEM format.
+type tlsContent struct{ ca, cert, key string }
+
+// reload reads the files, and reports whether it has replaced the configuration. It is safe for concurrent use.
+func (f *tlsFiles) reload() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	previous := f.config.Load()
+	err := f.load()
+	if err != nil && !f.failing {
+		// A logger may block.
+		go slog.Warn("sidelock: failed to reload the TLS files; using their previous content", "err", err)
 	}
-	return c.pair != previous
+	f.failing = err != nil
+	return f.config.Load() != previous
 }
 
-func (c *clientCertificate) loadLocked() error {
-	certPEM, err := os.ReadFile(c.certFile)
-	if err != nil {
+// load replaces the configuration if the files have changed. Once the client is in use, the caller must hold mu.
+func (f *tlsFiles) load() error {
+	content, err := f.read()
+	if err != nil || f.config.Load() != nil && content == f.content {
 		return err
 	}
-	keyPEM, err := os.ReadFile(c.keyFile)
-	if err != nil {
-		return err
+	config := new(tls.Config) // without a session cache, so that every handshake uses the current certificates
+	if f.readCA != nil {
+		config.RootCAs = x509.NewCertPool()
+		if !config.RootCAs.AppendCertsFromPEM([]byte(content.ca)) {
+			return errors.New("no PEM-encoded CA certificate found")
+		}
 	}
-	if c.pair != nil && bytes.Equal(certPEM, c.certPEM) && bytes.Equal(keyPEM, c.keyPEM) {
-		return nil
+	if f.certFile != "" {
+		pair, err := tls.X509KeyPair([]byte(content.cert), []byte(content.key))
+		if err != nil {
+			return fmt.Errorf("failed to load the client certificate %s with the key %s: %w", f.certFile, f.keyFile, err)
+		}
+		// Present the certificate even if the sidecar does not ask for its CA, so that the rejection names the cause.
+		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }
 	}
-	pair, err := tls.X509KeyPair(certPEM, keyPEM)
-	if err != nil {
-		return err
-	}
-	// A program's GODEBUG settings can keep X509KeyPair from setting Leaf.
-	if pair.Leaf, err = x509.ParseCertificate(pair.Certificate[0]); err != nil {
-		return err
-	}
-	c.pair = &pair
-	c.certPEM = certPEM
-	c.keyPEM = keyPEM
+	f.content = content
+	f.config.Store(config)
 	return nil
 }
 
-// get returns the pair for a handshake. If that has expired and its successor is incomplete, get fails like a dial,
-// which is retried, whereas the sidecar's rejection of the expired pair would be final.
-func (c *clientCertificate) get(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.loadErr != nil && !time.Now().Before(c.pair.Leaf.NotAfter) {
-		return nil, &net.OpError{Op: "dial", Err: c.loadErr}
+func (f *tlsFiles) read() (tlsContent, error) {
+	var ca, cert, key []byte
+	var err error
+	if f.readCA != nil {
+		if ca, err = f.readCA(); err != nil {
+			return tlsContent{}, fmt.Errorf("failed to read the CA certificates: %w", err)
+		}
 	}
-	return c.pair, nil
+	if f.certFile != "" {
+		if cert, err = readPEMFile(f.certFile); err != nil {
+			return tlsContent{}, fmt.Errorf("failed to read the client certificate: %w", err)
+		}
+		if key, err = readPEMFile(f.keyFile); err != nil {
+			return tlsContent{}, fmt.Errorf("failed to read the key of the client certificate: %w", err)
+		}
+	}
+	return tlsContent{ca: string(ca), cert: string(cert), key: string(key)}, nil
+}
+
+// readPEMFile rejects a file that is only partly written. The standard library would silently skip its last block.
+func readPEMFile(path string) ([]byte, error) {
+	content, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	if last := bytes.LastIndex(content, []byte("-----BEGIN")); last >= 0 {
+		if block, _ := pem.Decode(content[last:]); block == nil {
+			return nil, fmt.Errorf("%s ends with an incomplete PEM block", path)
+		}
+	}
+	return content, nil
+}
+
+// dialTLS connects with the latest TLS configuration. That of an [net/http.Transport] cannot be replaced.
+func (c *Client) dialTLS(ctx context.Context, network, address string) (net.Conn, error) {
+	socket, err := c.balancer.dial(ctx, network, address)
+	if err != nil {
+		return nil, err
+	}
+	config := c.tlsFiles.config.Load().Clone()
+	config.ServerName, _, _ = net.SplitHostPort(address) // net/http always includes the port
+	if trace := httptrace.ContextClientTrace(ctx); trace != nil && trace.TLSHandshakeStart != nil {
+		trace.TLSHandshakeStart() // for pipeline.withOpenTimeouts; net/http calls it only after this dial
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, handshakeTimeout, errHandshakeTimeout)
+	defer cancel()
+	conn := tls.Client(socket, config)
+	if err := conn.HandshakeContext(ctx); err != nil {
+		socket.Close()
+		return nil, cmp.Or(context.Cause(ctx), err)
+	}
+	return conn, nil
 }

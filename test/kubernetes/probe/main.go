@@ -32,24 +32,12 @@ func main() {
 	}
 }
 
-func newClient(owner string) (*client.Client, error) {
-	options := []client.Option{client.WithOwner(owner)}
-	if keyFile := os.Getenv("SIDELOCK_API_KEY_FILE"); keyFile != "" {
-		ca, err := os.ReadFile(os.Getenv("SIDELOCK_API_CA"))
-		if err != nil {
-			return nil, err
-		}
-		options = append(options, client.WithCA(ca), client.WithAPIKeyFile(keyFile))
-	}
-	return client.New("", options...)
-}
-
 func run(ctx context.Context, args []string) error {
 	host, err := os.Hostname()
 	if err != nil {
 		return err
 	}
-	c, err := newClient(host)
+	c, err := client.New("", client.WithOwner(host))
 	if err != nil {
 		return err
 	}

@@ -1,0 +1,57 @@
+package client
+
+import (
+	"crypto/tls"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/sidelock/sidelock/test/support/testca"
+)
+
+func TestNew_CredentialVariables_FillInForOptions(t *testing.T) {
+	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		fmt.Fprint(w, strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer "), ",")
+		for _, cert := range r.TLS.PeerCertificates {
+			fmt.Fprint(w, cert.DNSNames[0])
+		}
+	}))
+	s.TLS = &tls.Config{ClientAuth: tls.RequestClientCert}
+	s.StartTLS()
+	defer s.Close()
+	ca := testca.New(t)
+	fromEnv, own := ca.IssueClientCert(t, "env-cert").WriteFiles(t), ca.IssueClientCert(t, "own-cert").WriteFiles(t)
+	t.Setenv("SIDELOCK_SERVER", s.Listener.Addr().String())
+	t.Setenv("SIDELOCK_API_CA", testca.WriteFile(t, certificatePEM(s)))
+	t.Setenv("SIDELOCK_API_KEY_FILE", testca.WriteFile(t, []byte("file-key")))
+	t.Setenv("SIDELOCK_API_CLIENT_CERT", fromEnv.Cert)
+	t.Setenv("SIDELOCK_API_CLIENT_KEY", fromEnv.Key)
+	for name, tt := range map[string]struct {
+		base, envKey  string
+		options       []Option
+		want, wantErr string
+	}{
+		"key file":             {want: "file-key,env-cert"},
+		"key":                  {envKey: "env-key", want: "env-key,env-cert"},
+		"explicit key":         {options: []Option{WithAPIKey("own-key")}, want: "own-key,env-cert"},
+		"explicit certificate": {options: []Option{WithClientCertificate(own.Cert, own.Key)}, want: ",own-cert"},
+		"explicit address":     {base: s.URL, options: []Option{WithCA(certificatePEM(s))}, want: ","},
+		"explicit CA":          {options: []Option{WithCA(ca.PEM())}, wantErr: "not trusted"},
+		"explicit transport":   {options: []Option{WithTransport(new(http.Transport))}, wantErr: "pass an address"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Setenv("SIDELOCK_API_KEY", tt.envKey)
+			var got strings.Builder
+			c, err := New(tt.base, tt.options...)
+			if err == nil {
+				defer c.Close()
+				err = c.Do(t.Context(), http.MethodGet, "/", nil, &got)
+			}
+			if got.String() != tt.want || !strings.Contains(fmt.Sprint(err), tt.wantErr) {
+				t.Errorf("the server got %q (%v), want %q (%s)", &got, err, tt.want, tt.wantErr)
+			}
+		})
+	}
+}
