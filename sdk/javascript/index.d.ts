@@ -17,7 +17,7 @@ export interface ClientOptions {
   apiKeyFile?: string | undefined;
   /**
    * A PEM file with the CA certificates. It implies TLS: HOST:PORT means https://, and any other scheme is an error.
-   * Default: $SIDELOCK_API_CA, or Node's own CAs.
+   * It is read again for each connection. Default: $SIDELOCK_API_CA, or Node's own CAs.
    */
   caFile?: string | undefined;
   /**

@@ -64,6 +64,7 @@ class Session {
 
   constructor(transport, retryTimeout, logger) {
     this.transport = transport;
+    transport.warn = (message) => setImmediate(() => this.warn(message)); // a logger may block
     this.#retryTimeout = retryTimeout;
     this.#logger = logger;
   }

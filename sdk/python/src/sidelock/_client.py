@@ -35,8 +35,9 @@ class Client:
         api_key: Defaults to SIDELOCK_API_KEY.
         api_key_file: A file with the API key, which is read for each connection. It is used if there
             is no api_key, and defaults to SIDELOCK_API_KEY_FILE.
-        ca_file: A PEM file with the CA certificates. It implies TLS: HOST:PORT means https://, and any
-            other scheme raises InvalidRequestError. Defaults to SIDELOCK_API_CA.
+        ca_file: A PEM file with the CA certificates, which is read for each connection. It implies TLS:
+            HOST:PORT means https://, and any other scheme raises InvalidRequestError. Defaults to
+            SIDELOCK_API_CA.
         client_cert_file: A PEM file with a certificate chain to present instead of an API key. It
             implies TLS, and is read for each connection. Defaults to SIDELOCK_API_CLIENT_CERT.
         client_key_file: A PEM file with its unencrypted private key. While the two do not match, the

@@ -439,7 +439,7 @@ class Hold(HoldStatus):
         else:
             self._resync_budget -= run_time
         if not pipeline or self._resync_budget <= 0 or pipeline.confirmed_at >= self.stop_at:
-            self.lose("deadline")
+            self.lose("deadline", self.manager.connect_error)
         else:
             self.manager.tick_by(at + min(0.02, self._resync_budget))
 

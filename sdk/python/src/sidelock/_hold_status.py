@@ -29,6 +29,7 @@ class StatusManager(Protocol):
     """The part of Manager that a HoldStatus needs. Any thread may use it."""
 
     close_timeout: float
+    connect_error: str
 
     def can_respond(self) -> bool: ...
     def warn(self, template: str, argument: object) -> None: ...
@@ -101,7 +102,7 @@ class HoldStatus:
             elif start < self.stop_at:
                 return True
             elif budget <= 0 or not self.manager.can_respond():
-                self.lose("deadline")
+                self.lose("deadline", self.manager.connect_error)
             time.sleep(0.002)
             budget -= min(now() - start, 0.1)
         return False

@@ -54,6 +54,7 @@ class Manager:
         self.cleanups: set[Hold] = set()  # failed acquires that are being released
         self.confirmed: list[Hold] = []  # waiting holds that may start after this batch of messages
         self.active: Pipeline | None = None  # carries all new requests
+        self.connect_error = ""  # why the latest pipeline has failed, if none has responded since
         self.outage_seen_at = -math.inf
         self.closing = False
         self.failure: UnavailableError | None = None  # set if the I/O thread has failed
@@ -63,7 +64,6 @@ class Manager:
         self._candidate: Pipeline | None = None  # becomes active once the sidecar responds on it
         self._connect_at = 0.0  # the earliest time for another connection attempt
         self._connect_failures = 0
-        self._connect_error = ""
         self._last_tick = self._next_tick = self._used_at = now()
         self._pause = 0.0  # the length of the latest process pause
         self._since_pause = math.inf
@@ -303,7 +303,7 @@ class Manager:
 
     def unavailable_error(self, label: str, problem: Message | None) -> UnavailableError:
         problem = problem or {}
-        cause = self._connect_error or problem.get("detail")
+        cause = self.connect_error or problem.get("detail")
         if not cause:
             responsive = self.active and self.active.silence < 1
             cause = "the cluster did not respond" if responsive else "it is hung, or a proxy is buffering requests"
@@ -365,7 +365,7 @@ class Manager:
             self._schedule_reconnect(str(error))
 
     def _schedule_reconnect(self, cause: str) -> None:
-        self._connect_error = cause
+        self.connect_error = cause
         urgent = not self.endpoint.is_remote and any(hold.phase is Phase.HELD for hold in self.holds)
         backoff = min(0.05 if urgent else 0.25, 0.02 * self._connect_failures)
         self._connect_at = now() + backoff * random.uniform(0.5, 1)
@@ -382,7 +382,7 @@ class Manager:
     def _activate(self, pipeline: Pipeline) -> None:
         """Moves the holds to a pipeline: granted ones by their deadline, and waiters in their order."""
         self.active, self._candidate = pipeline, None
-        self._connect_failures, self._connect_error, self._connect_at = 0, "", now() + 0.05
+        self._connect_failures, self.connect_error, self._connect_at = 0, "", now() + 0.05
         for hold in sorted(self.holds, key=lambda hold: hold.stop_at):
             hold.send()
 
@@ -399,7 +399,7 @@ class Manager:
         self._discard(pipeline)
         self.endpoint.demote(pipeline.address)
         if pipeline is self.active:
-            self.active, self._connect_error = None, str(error)
+            self.active, self.connect_error = None, str(error)
         elif pipeline is self._candidate:
             self._candidate = None
             self._schedule_reconnect(str(error))
@@ -445,6 +445,6 @@ class Manager:
         if pipeline is self._candidate and not self.active:
             self._activate(pipeline)
         elif pipeline is self.active:
-            self._connect_error = ""
+            self.connect_error = ""
             if message.get("draining"):
                 self.fail_over()

@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import base64
 import os
 import pathlib
-import re
 import ssl
-import time
 from typing import NamedTuple, Union
 
 from ._errors import InvalidRequestError
+from ._sync import log
 
 Path = Union[str, "os.PathLike[str]"]
 
@@ -36,7 +34,7 @@ class TLSFiles(NamedTuple):
 
 class _Loaded(NamedTuple):
     context: ssl.SSLContext
-    pair: list[bytes]  # the content of the certificate file and the key file, if there are any
+    content: list[bytes]  # of each of the TLSFiles; empty for one that is not set
 
 
 class TLSConfig:
@@ -44,43 +42,32 @@ class TLSConfig:
 
     def __init__(self, files: TLSFiles) -> None:
         self._files = files
-        self._loaded = self._load(self._read_pair())
+        self._loaded = self._load(self._read())
+        self._failing = False
 
     def context(self) -> ssl.SSLContext:
-        """Returns a context with the latest client certificate.
-
-        In the middle of a renewal, it uses the previous one. If that has expired, it raises OSError,
-        which is retried, whereas the sidecar's rejection would be final.
-        """
+        """Reads the files. If they cannot be loaded, as in the middle of a renewal, it uses their previous content."""
         loaded = self._loaded
         try:
-            pair = self._read_pair()
-            if pair != loaded.pair:
-                loaded = self._loaded = self._load(pair)
+            content = self._read()
+            if content != loaded.content:
+                loaded = self._loaded = self._load(content)
+            self._failing = False
         except OSError as error:
-            if _has_expired(loaded.pair[0]):
-                raise OSError(f"failed to load the client certificate: {error}") from error
+            if not self._failing:
+                self._failing = True
+                log.warning("failed to reload the TLS files; using their previous content: %s", error)
         return loaded.context
 
-    def _read_pair(self) -> list[bytes]:
-        return [pathlib.Path(path).read_bytes() for path in (self._files.cert, self._files.key) if path]
+    def _read(self) -> list[bytes]:
+        return [pathlib.Path(path).read_bytes() if path else b"" for path in self._files]
 
-    def _load(self, pair: list[bytes]) -> _Loaded:
-        context = ssl.create_default_context(cafile=self._files.ca)
+    def _load(self, content: list[bytes]) -> _Loaded:
+        ca = content[0].decode("ascii", "ignore")  # comments may have any encoding
+        if self._files.ca and not ca:  # the ssl module would trust the system's CAs
+            raise OSError(f"{self._files.ca} must contain a CA certificate in PEM format")
+        context = ssl.create_default_context(cadata=ca or None)
         if self._files.cert:
             # Without a password, OpenSSL would prompt for that of an encrypted key.
             context.load_cert_chain(self._files.cert, self._files.key, password="")
-        return _Loaded(context, pair)
-
-
-def _has_expired(pem: bytes) -> bool:
-    """Reports whether the first certificate in pem is known to have expired.
-
-    The ssl module decodes only a peer's certificate, so this looks for the two adjacent UTCTime values
-    of its validity (RFC 5280, 4.1.2.5). Dates from 2050 on have another type, and count as unexpired.
-    """
-    block = re.search(rb"-BEGIN CERTIFICATE-+([^-]+)-+END", pem)
-    validity = block and re.search(rb"\x30\x1e\x17\x0d\d{12}Z\x17\x0d(\d{12})Z", base64.b64decode(block[1]))
-    if not validity:
-        return False
-    return validity[1].decode() <= time.strftime("%y%m%d%H%M%S", time.gmtime())
+        return _Loaded(context, content)

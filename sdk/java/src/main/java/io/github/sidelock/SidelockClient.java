@@ -313,7 +313,7 @@ public class SidelockClient implements AutoCloseable {
 
         /**
          * Sets a PEM file with the certificates to trust instead of the JVM's ({@code SIDELOCK_API_CA}). It implies
-         * TLS: {@code HOST:PORT} means https, and {@link #build} rejects an http URL.
+         * TLS: {@code HOST:PORT} means https, and {@link #build} rejects an http URL. It is read for each connection.
          */
         public Builder caFile(Path caFile) {
             this.caFile = Objects.requireNonNull(caFile);

@@ -6,8 +6,6 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.security.GeneralSecurityException;
 import java.security.KeyStore;
-import java.time.Instant;
-import java.util.List;
 import javax.net.ssl.KeyManager;
 import javax.net.ssl.KeyManagerFactory;
 import javax.net.ssl.SSLContext;
@@ -17,85 +15,82 @@ import javax.net.ssl.TrustManagerFactory;
 
 /** The CA certificates and the client certificate. It is safe for concurrent use. */
 final class TlsConfig {
+    /** The content of the files. That of a file that is not set is null. */
+    private record Content(String ca, String cert, String key) {}
+
+    private final Path caFile;
     private final Path certFile;
     private final Path keyFile;
-    /** Null selects the JVM's trust store. */
-    private final TrustManager[] trustManagers;
 
     private SSLContext context;
-    /** The content of the two files from which the context was built. */
-    private List<String> loadedPair;
-    private Instant expiresAt;
+    private Content loaded = new Content(null, null, null); // from which the context was built
+    private boolean failing;
 
     TlsConfig(SSLContext context) {
         this.context = context;
+        caFile = null;
         certFile = null;
         keyFile = null;
-        trustManagers = null;
     }
 
-    /** The CA file may be null, and so may the other two together. */
+    /** Either the CA file or the other two may be null. */
     TlsConfig(Path caFile, Path certFile, Path keyFile) {
         if ((certFile == null) != (keyFile == null)) {
             throw new InvalidRequestException("invalid_config",
                 "set both the client certificate file and its key file, or neither", null);
         }
+        this.caFile = caFile;
         this.certFile = certFile;
         this.keyFile = keyFile;
         try {
-            trustManagers = caFile == null ? null : loadTrustManagers(caFile);
-            if (certFile == null) {
-                context = newContext(null);
-            } else {
-                reload();
-            }
+            load();
         } catch (IOException | GeneralSecurityException e) {
             throw new InvalidRequestException("invalid_config", "failed to load the CA or client certificate: " + e, e);
         }
     }
 
-    /**
-     * Returns a factory that presents the latest client certificate. In the middle of a renewal, it uses the previous
-     * one. If that has expired, it throws an exception that is retried, whereas the sidecar's rejection would be final.
-     */
-    synchronized SSLSocketFactory socketFactory() throws IOException {
+    /** Reads the files. If they cannot be loaded, as in the middle of a renewal, it uses their previous content. */
+    synchronized SSLSocketFactory socketFactory() {
         try {
-            if (certFile != null) {
-                reload();
-            }
+            load();
+            failing = false;
         } catch (IOException | GeneralSecurityException e) {
-            if (!Instant.now().isBefore(expiresAt)) {
-                throw new IOException("failed to load the client certificate: " + e, e);
+            if (!failing) {
+                Notifier.LOGGING.execute(
+                    () -> Notifier.warn("failed to reload the TLS files; using their previous content: " + e));
             }
+            failing = true;
         }
         return context.getSocketFactory();
     }
 
-    private void reload() throws IOException, GeneralSecurityException {
-        var pair = List.of(read(certFile), read(keyFile));
-        if (pair.equals(loadedPair)) {
+    /** Replaces the context if a file has changed. That also discards the sessions that it could resume. */
+    private void load() throws IOException, GeneralSecurityException {
+        var content = new Content(read(caFile), read(certFile), read(keyFile));
+        if (content.equals(loaded)) {
             return;
         }
-        var chain = Pem.parseCertificates(pair.get(0));
-        var password = "unused".toCharArray(); // the store exists only in memory
-        var store = newKeyStore();
-        store.setKeyEntry("client", Pem.parsePrivateKey(pair.get(1), chain[0].getPublicKey()), password, chain);
-        var managers = KeyManagerFactory.getInstance(KeyManagerFactory.getDefaultAlgorithm());
-        managers.init(store, password);
-        context = newContext(managers.getKeyManagers());
-        loadedPair = pair;
-        expiresAt = chain[0].getNotAfter().toInstant();
-    }
-
-    private SSLContext newContext(KeyManager[] keyManagers) throws GeneralSecurityException {
+        var keyManagers = certFile == null ? null : newKeyManagers(content.cert(), content.key());
+        var trustManagers = caFile == null ? null : newTrustManagers(content.ca()); // null selects the JVM's CAs
         var created = SSLContext.getInstance("TLS");
         created.init(keyManagers, trustManagers, null);
-        return created;
+        context = created;
+        loaded = content;
     }
 
-    private static TrustManager[] loadTrustManagers(Path caFile) throws IOException, GeneralSecurityException {
+    private static KeyManager[] newKeyManagers(String cert, String key) throws IOException, GeneralSecurityException {
+        var chain = Pem.parseCertificates(cert);
+        var password = "unused".toCharArray(); // the store exists only in memory
+        var store = newKeyStore();
+        store.setKeyEntry("client", Pem.parsePrivateKey(key, chain[0].getPublicKey()), password, chain);
+        var managers = KeyManagerFactory.getInstance(KeyManagerFactory.getDefaultAlgorithm());
+        managers.init(store, password);
+        return managers.getKeyManagers();
+    }
+
+    private static TrustManager[] newTrustManagers(String ca) throws IOException, GeneralSecurityException {
         var trusted = newKeyStore();
-        for (var certificate : Pem.parseCertificates(read(caFile))) {
+        for (var certificate : Pem.parseCertificates(ca)) {
             trusted.setCertificateEntry("ca" + trusted.size(), certificate);
         }
         var managers = TrustManagerFactory.getInstance(TrustManagerFactory.getDefaultAlgorithm());
@@ -110,6 +105,6 @@ final class TlsConfig {
     }
 
     private static String read(Path file) throws IOException {
-        return Files.readString(file, StandardCharsets.ISO_8859_1); // comments may have any encoding
+        return file == null ? null : Files.readString(file, StandardCharsets.ISO_8859_1); // comments may have any encoding
     }
 }
