@@ -86,12 +86,12 @@ class Program {
     static String outcome(Throwable e) {
         if (e instanceof ExecutionException) return outcome(e.getCause());
         if (e instanceof TaskException) return "failed";
-        if (e instanceof LockLostException || e.getCause() instanceof LockLostException) return "lost";
+        if (e instanceof LockLostException || e.getCause() instanceof LockLostException) return "lost " + e;
         if (e instanceof InterruptedException) return "canceled";
         if (e instanceof LockHeldException) return "held";
         if (e instanceof RoundDoneException) return "round-done";
         if (e instanceof RoundFailedException) return "round-failed";
-        if (e instanceof UnavailableException) return "unavailable";
+        if (e instanceof UnavailableException) return "unavailable " + e;
         if (e instanceof ForbiddenException) return "forbidden";
         if (e instanceof InvalidRequestException) return "invalid";
         return "error " + e;

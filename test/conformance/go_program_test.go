@@ -44,19 +44,7 @@ type task struct {
 }
 
 func runGoProgram() {
-	var options []client.Option
-	if ca, err := os.ReadFile(os.Getenv("SIDELOCK_API_CA")); err == nil {
-		options = append(options, client.WithCA(ca))
-	}
-	if file := os.Getenv("SIDELOCK_API_KEY_FILE"); file != "" {
-		options = append(options, client.WithAPIKeyFile(file))
-	} else if key := os.Getenv("SIDELOCK_API_KEY"); key != "" {
-		options = append(options, client.WithAPIKey(key))
-	}
-	if cert, key := os.Getenv("SIDELOCK_API_CLIENT_CERT"), os.Getenv("SIDELOCK_API_CLIENT_KEY"); cert != "" || key != "" {
-		options = append(options, client.WithClientCertificate(cert, key))
-	}
-	c, err := client.New("", options...)
+	c, err := client.New("")
 	if err != nil {
 		for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
 			fmt.Println(strings.Fields(lines.Text())[1], "invalid")
@@ -220,7 +208,11 @@ func outcome(err error) string {
 		{client.ErrUnavailable, "unavailable"}, {client.ErrForbidden, "forbidden"}, {client.ErrInvalid, "invalid"},
 		{client.ErrRoundConflict, "invalid"}, {client.ErrUnexpectedResponse, "unavailable"},
 	} {
-		if errors.Is(err, o.err) {
+		switch {
+		case !errors.Is(err, o.err):
+		case o.name == "lost", o.name == "unavailable":
+			return o.name + " " + err.Error()
+		default:
 			return o.name
 		}
 	}

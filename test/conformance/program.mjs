@@ -109,7 +109,11 @@ const outcomes = [
   [sidelock.ForbiddenError, "forbidden"],
   [sidelock.InvalidRequestError, "invalid"],
 ];
-const outcomeOf = (error) => outcomes.find(([type]) => error instanceof type)?.[1] ?? `error ${error.message}`;
+
+function outcomeOf(error) {
+  const outcome = outcomes.find(([type]) => error instanceof type)?.[1] ?? "error";
+  return ["lost", "unavailable", "error"].includes(outcome) ? `${outcome} ${error.message}` : outcome;
+}
 
 /** Returns the options for the client, and whether the task ignores a loss. */
 function parseOptions(task, ttl, words) {

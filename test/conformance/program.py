@@ -52,7 +52,8 @@ tasks = {}
 
 
 def outcome_of(error):
-    return next((outcome for kind, outcome in OUTCOMES.items() if isinstance(error, kind)), f"error {error!r}")
+    outcome = next((outcome for kind, outcome in OUTCOMES.items() if isinstance(error, kind)), "error")
+    return f"{outcome} {error!r}" if outcome in ("lost", "unavailable", "error") else outcome
 
 
 def reason_of(grant):

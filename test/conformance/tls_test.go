@@ -26,27 +26,40 @@ type tlsNode struct {
 	*testcluster.Node
 	*fixture
 	ca    *testca.CA
-	caEnv string
+	caEnv string // points clients to caFile
+
+	caFile, clientCAFile string
+	serverFiles          testca.Files
+}
+
+func issueNodeCert(t *testing.T, ca *testca.CA, n *testcluster.Node, modifiers ...func(*x509.Certificate)) testca.Pair {
+	t.Helper()
+	host, _, _ := net.SplitHostPort(n.API)
+	cert, key := ca.IssueServerCert(t, append(modifiers, func(c *x509.Certificate) { c.IPAddresses[0] = net.ParseIP(host) })...)
+	return testca.Pair{Cert: cert, Key: key}
 }
 
 func startTLSNode(t *testing.T, moreClientCAs ...[]byte) *tlsNode {
 	t.Helper()
 	ca := testca.New(t)
 	n := testcluster.NewUnstarted(t, 1).Nodes[0]
-	host, _, _ := net.SplitHostPort(n.API)
-	cert, key := ca.IssueServerCert(t, func(c *x509.Certificate) { c.IPAddresses[0] = net.ParseIP(host) })
-	n.SetArgs("--api-tls-cert", testca.WriteFile(t, cert), "--api-tls-key", testca.WriteFile(t, key),
-		"--api-client-ca", testca.WriteFile(t, slices.Concat(append(moreClientCAs, ca.PEM())...)),
+	files := issueNodeCert(t, ca, n).WriteFiles(t)
+	caFile := testca.WriteFile(t, ca.PEM())
+	clientCAFile := testca.WriteFile(t, slices.Concat(append(moreClientCAs, ca.PEM())...))
+	n.SetArgs("--api-tls-cert", files.Cert, "--api-tls-key", files.Key, "--api-client-ca", clientCAFile,
 		"--api-auth-file", testca.WriteFile(t, []byte(`keys:
   - {name: test, key: `+tlsNodeAPIKey+`, verbs: [read, write], prefixes: ['*']}
   - {name: app, dns_san: app, verbs: [read, write], prefixes: ['*']}`)))
 	n.Start()
 	awaitReadyOnAdminSocket(t, n)
 	return &tlsNode{
-		Node:    n,
-		fixture: newFixture(t, nil, "https://"+n.API, "unix://"+filepath.Join(n.Dir, "admin.sock")),
-		ca:      ca,
-		caEnv:   "SIDELOCK_API_CA=" + testca.WriteFile(t, ca.PEM()),
+		Node:         n,
+		fixture:      newFixture(t, nil, "https://"+n.API, "unix://"+filepath.Join(n.Dir, "admin.sock")),
+		ca:           ca,
+		caEnv:        "SIDELOCK_API_CA=" + caFile,
+		caFile:       caFile,
+		clientCAFile: clientCAFile,
+		serverFiles:  files,
 	}
 }
 
@@ -115,11 +128,14 @@ func TestClient_CertificateFilesChange_UsesLatestMatchingPair(t *testing.T) {
 	n := startTLSNode(t)
 	files := n.ca.IssueClientCert(t, "app", testca.ExpiresAt(time.Now().Add(-time.Minute))).WriteFiles(t)
 	programs := n.startWithCertificate(t, files)
-	wantLeaderResult(programs, "expired", "forbidden")
+	wantValidityError(programs, "expired")
 
 	valid := n.ca.NewIntermediate(t).IssueClientCert(t, "app")
 	replaceFile(t, files.Key, string(valid.Key))
 	wantLeaderResult(programs, "expired-and-half-renewed", "unavailable")
+	for _, p := range programs {
+		p.awaitLog("failed to reload the TLS files")
+	}
 	replaceFile(t, files.Cert, string(valid.Cert))
 	wantLeaderResult(programs, "renewed", "leader")
 

@@ -1,0 +1,230 @@
+//go:build e2e
+
+package conformance
+
+import (
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"fmt"
+	"regexp"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/client"
+	"github.com/sidelock/sidelock/test/support/testca"
+	"github.com/sidelock/sidelock/test/support/testcluster"
+	"github.com/sidelock/sidelock/test/support/testenv"
+)
+
+// validityPattern matches the ways in which TLS libraries say that a certificate is outside its validity period.
+var validityPattern = regexp.MustCompile(`certificate (has expired|is not yet valid)|validity check failed`)
+
+func (p *program) awaitValidityError(task, event string) {
+	p.t.Helper()
+	if message := p.await(task, event).arg; !validityPattern.MatchString(message) {
+		p.t.Errorf("%s: %s %s does not name the cause: %s", p.name, task, event, message)
+	}
+}
+
+// startCLI runs `sidelock run` or `sidelock elect` with a job that acts like a task of that name. Any input ends the job.
+func (n *tlsNode) startCLI(t *testing.T, files testca.Files, command, name string, ttl int) *program {
+	args := []string{testcluster.Binary(), command, name, "--ttl", fmt.Sprint(ttl, "s"), "--",
+		"sh", "-c", `echo "$0 acquired"; read -r line; echo "$0 done"`, name}
+	return start(t, language{"cli", args}, append(certificateEnv(files), n.caEnv, "SIDELOCK_SERVER="+n.API))
+}
+
+// awaitReload waits until the node has a certificate from serverCA, and the given number of client CAs.
+func (n *tlsNode) awaitReload(t *testing.T, serverCA *testca.CA, clientCAs int) {
+	t.Helper()
+	config := &tls.Config{RootCAs: serverCA.Pool()}
+	config.GetClientCertificate = func(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
+		if got := len(request.AcceptableCAs); got != clientCAs {
+			return nil, fmt.Errorf("it has %d client CAs, want %d", got, clientCAs)
+		}
+		return new(tls.Certificate), nil
+	}
+	testcluster.Eventually(t, testenv.Timeout, "the node to reload its files", func() error {
+		conn, err := tls.Dial("tcp", n.API, config)
+		if err != nil {
+			return err
+		}
+		return conn.Close()
+	})
+}
+
+// The last of the documented steps closes all pipelines.
+func TestClient_CARotated_KeepsLock(t *testing.T) {
+	t.Parallel()
+	n := startTLSNode(t)
+	files := n.ca.IssueClientCert(t, "app").WriteFiles(t)
+	programs := n.startWithCertificate(t, files)
+	for _, p := range programs {
+		p.acquire("holder", p.lockName("rotated"), ttl)
+		p.send("lock", "waiter", p.lockName("rotated"), "-", ttl)
+		n.awaitQueueLength(p.lockName("rotated"), 1)
+	}
+	wantLeaderResult(programs, "before", "leader") // may leave an idle connection with the old certificates
+	cli := n.startCLI(t, files, "run", "job", ttl)
+	cli.await("job", "acquired")
+
+	next := testca.New(t)
+	replaceFile(t, n.caFile, string(n.ca.PEM())+string(next.PEM()))
+	replaceFile(t, n.clientCAFile, string(n.ca.PEM())+string(next.PEM()))
+	n.awaitReload(t, n.ca, 2)
+	replacePair(t, n.serverFiles, issueNodeCert(t, next, n.Node))
+	replacePair(t, files, next.IssueClientCert(t, "app"))
+	n.awaitReload(t, next, 2)
+	replaceFile(t, n.caFile, string(next.PEM()))
+	replaceFile(t, n.clientCAFile, string(next.PEM()))
+	n.awaitReload(t, next, 1)
+
+	<-time.After((ttl + 1) * time.Second) // a lease that is no longer renewed has now expired
+	for _, p := range programs {
+		p.wantHolding("holder")
+	}
+	cli.finish("job")
+	wantLeaderResult(programs, "after", "leader")
+	for _, p := range programs {
+		p.finish("holder")
+		p.await("waiter", "acquired")
+	}
+}
+
+func TestClient_CertificateOutsideValidity_RetriesUntilDeadline(t *testing.T) {
+	t.Parallel()
+	for name, expiresIn := range map[string]time.Duration{"expired": -time.Minute, "not yet valid": 48 * time.Hour} {
+		for _, side := range []string{"client", "server"} {
+			t.Run(side+" "+name, func(t *testing.T) {
+				t.Parallel()
+				testLateRenewal(t, side, testca.ExpiresAt(time.Now().Add(expiresIn)))
+			})
+		}
+	}
+}
+
+// testLateRenewal gives one side an invalid certificate for longer than the TTL of the task "short".
+func testLateRenewal(t *testing.T, side string, invalidate func(*x509.Certificate)) {
+	n := startTLSNode(t)
+	files := n.ca.IssueClientCert(t, "app").WriteFiles(t)
+	renew := func(modifiers ...func(*x509.Certificate)) {
+		if side == "server" {
+			replacePair(t, n.serverFiles, issueNodeCert(t, n.ca, n.Node, modifiers...))
+		} else {
+			replacePair(t, files, n.ca.IssueClientCert(t, "app", modifiers...))
+		}
+	}
+	leaderships := []*client.Leadership{n.lead("standby")}
+	cli := n.startCLI(t, files, "elect", "standby", longTTL)
+	n.awaitElection("standby", "competitor", 1)
+	programs := n.startWithCertificate(t, files)
+	for _, p := range programs {
+		leaderships = append(leaderships, n.lead(p.name))
+		p.send("lead", "standby", p.name, longTTL)
+		n.awaitElection(p.name, "competitor", 1)
+		p.acquire("long", p.lockName("long"), longTTL)
+		p.acquire("short", p.lockName("short"), ttl)
+		n.startCompetitor(p, "short", p.lockName("short"), false)
+		p.send("lock", "waiter", p.lockName("long"), "-", longTTL)
+		n.awaitQueueLength(p.lockName("long"), 1)
+	}
+
+	renew(invalidate)
+	n.Kill() // a running node would keep its connections, and would not load an expired certificate
+	n.Start()
+	wantValidityError(programs, "read")
+	for _, p := range programs {
+		p.awaitValidityError("short", "lost")
+		p.wantStoppedBeforeNextGrant("short")
+	}
+	cli.awaitLog("certificate has expired or is not yet valid", "renew", "trying again")
+
+	renew()
+	for _, l := range leaderships {
+		if err := l.Release(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	cli.await("standby", "acquired")
+	for _, p := range programs {
+		p.await("standby", "acquired")
+		p.wantHolding("long")
+		p.finish("long")
+		p.await("waiter", "acquired")
+	}
+}
+
+// lead makes the competitor the leader of an election, with the value "competitor".
+func (f *fixture) lead(name string) *client.Leadership {
+	f.t.Helper()
+	l, err := f.competitor.Campaign(f.t.Context(), name, "competitor", client.LeaseOptions{TTL: longTTL * time.Second})
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	return l
+}
+
+// startServerOnlyTLSNode starts a node without client CAs, which lets clients resume TLS sessions.
+func startServerOnlyTLSNode(t *testing.T, n *testcluster.Node, pair testca.Pair) {
+	t.Helper()
+	files := pair.WriteFiles(t)
+	n.SetArgs("--api-tls-cert", files.Cert, "--api-tls-key", files.Key)
+	n.Start()
+	awaitReadyOnAdminSocket(t, n)
+}
+
+func TestClient_CAFileChanges_TrustsLatestCompleteContent(t *testing.T) {
+	t.Parallel()
+	ca, other := testca.New(t), string(testca.New(t).PEM())
+	n := testcluster.NewUnstarted(t, 1).Nodes[0]
+	startServerOnlyTLSNode(t, n, issueNodeCert(t, ca, n))
+	file := testca.WriteFile(t, ca.PEM())
+	programs := startAll(t, n.API, "SIDELOCK_API_CA="+file)
+	wantLeaderResult(programs, "complete", "leader")
+	replaceFile(t, file, "")
+	wantLeaderResult(programs, "empty", "leader")
+	replaceFile(t, file, other+string(ca.PEM()[:200]))
+	wantLeaderResult(programs, "half-written", "leader")
+
+	replaceFile(t, file, other) // neither an idle connection nor a resumed session may outlast the CA
+	for _, p := range programs {
+		p.send("leader", "removed", "any")
+	}
+	for _, p := range programs {
+		p.awaitLog("failed to reload the TLS files")
+		if p.name == "go" { // does not retry an untrusted sidecar
+			p.await("removed", "error")
+		} else {
+			p.await("removed", "unavailable")
+		}
+	}
+}
+
+// Some TLS libraries do not check the dates of a certificate that is itself in the CA file.
+func TestClient_SelfSignedCertificateExpired_IsUnavailable(t *testing.T) {
+	t.Parallel()
+	n := testcluster.NewUnstarted(t, 1).Nodes[0]
+	pair := issueNodeCert(t, testca.New(t), n, testca.ExpiresAt(time.Now().Add(-time.Minute)))
+	parsed := pair.Parse(t)
+	parsed.Leaf.AuthorityKeyId = nil
+	der, err := x509.CreateCertificate(rand.Reader, parsed.Leaf, parsed.Leaf, parsed.Leaf.PublicKey, parsed.PrivateKey)
+	if err != nil {
+		t.Fatal(err)
+	}
+	pair.Cert = pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
+	startServerOnlyTLSNode(t, n, pair)
+	programs := startAll(t, n.API, "SIDELOCK_API_CA="+testca.WriteFile(t, pair.Cert))
+	wantValidityError(programs, "read")
+}
+
+// wantValidityError has each program read an election. Like [wantLeaderResult], it repeats a read that timed out.
+func wantValidityError(programs []*program, task string) {
+	wantLeaderResult(programs, task, "unavailable")
+	for _, p := range programs {
+		if !validityPattern.MatchString(p.await(task, "unavailable").arg) {
+			p.send("leader", task+"-again", "any")
+			p.awaitValidityError(task+"-again", "unavailable")
+		}
+	}
+}
