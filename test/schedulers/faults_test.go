@@ -3,9 +3,9 @@
 package schedulers
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -32,6 +32,7 @@ type application struct {
 	nodes    []*testcluster.Node
 	replicas [3]*process
 	killed   []int // process IDs
+	first    int64 // the first tick that all replicas saw; alone, APScheduler skips ticks while its job runs
 }
 
 func startApplication(w *workspace, nodes []*testcluster.Node, name string, args ...string) *application {
@@ -109,10 +110,11 @@ func (a *application) awaitRuns(count int) {
 func (a *application) awaitAllTicks() (lost int) {
 	a.awaitRuns(1)
 	last := time.Now().UnixMilli()/periodMillis + 1
+	a.first = cmp.Or(a.first, last)
 	testcluster.EventuallyWithSlowPoll(a.t, testenv.Timeout, a.name+" runs every tick", func() error {
 		j := a.readJournal()
 		lost = 0
-		for tick := slices.Min(slices.Collect(maps.Keys(j.ran))); tick <= last; tick++ {
+		for tick := a.first; tick <= last; tick++ {
 			if j.ran[tick] {
 				continue
 			}

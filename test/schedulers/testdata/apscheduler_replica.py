@@ -6,6 +6,7 @@ import signal
 import time
 
 import journal
+from apscheduler.events import EVENT_SCHEDULER_STARTED
 from sidelock.apscheduler import AsyncIOScheduler, BackgroundScheduler, BlockingScheduler, current_tick
 
 
@@ -18,7 +19,7 @@ def tick():
 def start(kind):
     scheduler = kind(prefix="apscheduler", timezone="UTC", ttl=2)
     scheduler.add_job(tick, "interval", seconds=journal.PERIOD_MS / 1000, id="tick", coalesce=False)
-    journal.write("ready")
+    scheduler.add_listener(lambda _: journal.write("ready"), EVENT_SCHEDULER_STARTED)
     scheduler.start()
 
 

@@ -1,4 +1,4 @@
-"""Schedulers for APScheduler 3 that run on several replicas, and run each tick once (issue 67).
+"""Schedulers for APScheduler 3 that run on several replicas, and run each tick once.
 
     scheduler = sidelock.apscheduler.BackgroundScheduler(prefix="shop", timezone="UTC")
     scheduler.add_job(send_report, "cron", hour=3, id="report")
@@ -15,9 +15,9 @@ import contextvars
 import copy
 import functools
 import inspect
-import math
 import threading
 import traceback
+from collections.abc import Iterator
 from datetime import datetime, timezone
 from typing import Any
 
@@ -31,18 +31,21 @@ from apscheduler.schedulers import background, base, blocking
 from apscheduler.triggers.base import BaseTrigger
 from apscheduler.triggers.cron import CronTrigger
 from apscheduler.triggers.interval import IntervalTrigger
-from apscheduler.util import undefined
+from apscheduler.util import iscoroutinefunction_partial, undefined
 
 from ._callers import is_from_signal
 from ._client import Client
 from ._errors import InvalidRequestError
+from ._grant import run_blocking
 from ._options import Duration
 from ._scheduling.pool import Pool
 from ._scheduling.runner import MAX_SLEEP, Job, Runner, Tick, Work
 from ._scheduling.schedules import MILLISECOND, CronSchedule, IntervalSchedule, current_time, to_datetime, to_millis
+from ._sync import call_in_loop
 
 __all__ = ["AsyncIOScheduler", "BackgroundScheduler", "BlockingScheduler", "Tick", "current_tick"]
 
+_COROUTINE_THREADS = 4  # which acquire and release the locks of all coroutines
 _current_tick: contextvars.ContextVar[Tick] = contextvars.ContextVar("sidelock_tick")
 
 
@@ -95,7 +98,6 @@ class _Executor(BaseExecutor):
     def __init__(self, runner: Runner, original: Any) -> None:
         super().__init__()
         self._runner = runner
-        self._running_ids: set[str] = set()
         self._threads = getattr(original, "_pool", None)  # None stands for the event loop's default executor
         if self._threads and _has_pool_kwargs(self._threads):
             raise InvalidRequestError("pool_kwargs is not supported; pass only max_workers to the executor")
@@ -105,15 +107,22 @@ class _Executor(BaseExecutor):
         self._loop: asyncio.AbstractEventLoop | None = getattr(scheduler, "_eventloop", None)
         threads = self._threads or getattr(self._loop, "_default_executor", None)
         self._pool = Pool((threads or concurrent.futures.ThreadPoolExecutor())._max_workers)
-        self._coroutine_pool = self._pool if self._threads else Pool(math.inf)
+        self._coroutine_pool = Pool(_COROUTINE_THREADS)
+        self._running: dict[Pool, dict[str, int]] = {self._pool: {}, self._coroutine_pool: {}}  # start times, by job
         self._runner.start()
 
     def shutdown(self, wait: bool = True) -> None:
         # The caller holds locks that a job may need, so the scheduler waits afterward.
-        self._runner.stop(wait=False)
+        self._runner.stop(wait=False, run_ready=not self._loop)
 
     def _do_submit_job(self, job: Any, run_times: list[datetime]) -> None:
-        if job.coalesce and job.id in self._running_ids:
+        pool = self._select_pool(job)
+        started_at = self._running[pool].get(job.id)
+        if started_at:  # a tick that was due earlier may have been skipped by the previous holder of the lock
+            is_busy = started_at <= to_millis(run_times[0])
+        else:
+            is_busy = pool is self._pool and len(self._running[pool]) == pool.size and self._runner.is_ready(job.id)
+        if is_busy:
             raise MaxInstancesReachedError(job)
         self._runner.submit(self.convert(job), *map(to_millis, run_times))
 
@@ -125,54 +134,74 @@ class _Executor(BaseExecutor):
             getattr(job.func, "__qualname__", ""),
             job.trigger.schedule,
             functools.partial(self._prepare, job),
-            self._coroutine_pool if inspect.iscoroutinefunction(job.func) else self._pool,
+            self._select_pool(job),
             jitter=job.trigger.jitter,
             coalesce=job.coalesce,
             max_delay=job.misfire_grace_time,
             on_missed=functools.partial(self._dispatch, events.EVENT_JOB_MISSED, job),
+            is_enabled=functools.partial(self._is_enabled, job),
         )
 
+    def _select_pool(self, job: Any) -> Pool:
+        return self._coroutine_pool if self._loop and iscoroutinefunction_partial(job.func) else self._pool
+
+    def _is_enabled(self, job: Any) -> bool:
+        # APScheduler itself removes a job as soon as its last tick is due.
+        exists = self._scheduler.get_job(job.id) or not job.trigger.schedule.next_tick(current_time())
+        return bool(exists and job.next_run_time and self._scheduler.state == base.STATE_RUNNING)
+
     def _dispatch(self, code: int, job: Any, scheduled_at: datetime, **details: object) -> None:
-        self._scheduler._dispatch_event(events.JobExecutionEvent(code, job.id, "default", scheduled_at, **details))
+        event = events.JobExecutionEvent(code, job.id, "default", scheduled_at, **details)
+        if self._loop and not self._threads:
+            call_in_loop(self._loop, lambda: self._scheduler._dispatch_event(event))
+        else:
+            self._scheduler._dispatch_event(event)
 
     def _prepare(self, job: Any) -> contextlib.AbstractContextManager[Work]:
         if self._loop and not self._loop.is_running():
             raise RuntimeError("the event loop is not running")
-        return contextlib.nullcontext(functools.partial(self._run, job))
+        run = self._run_function if self._select_pool(job) is self._pool else self._run_coroutine
+        return contextlib.nullcontext(lambda tick: contextvars.copy_context().run(run, job, tick))
 
-    def _run(self, job: Any, tick: Tick) -> None:
+    @contextlib.contextmanager
+    def _track(self, job: Any, tick: Tick, pool: Pool) -> Iterator[None]:
+        """Marks the job as running, and reports its failure."""
         self._logger.info("running job %s, which was due at %s", job.id, tick.scheduled_at)
-        previous = _current_tick.set(tick)
-        self._running_ids.add(job.id)
+        _current_tick.set(tick)
+        self._running[pool][job.id] = current_time()
         try:
-            result = job.func(*job.args, **job.kwargs)
-            if inspect.iscoroutine(result):
-                result = self._run_coroutine(result, tick)
+            yield
+        except GeneratorExit:  # Python is destroying a coroutine whose loop has ended
+            raise
         except BaseException as error:
             frames = "".join(traceback.format_tb(error.__traceback__))
             self._dispatch(events.EVENT_JOB_ERROR, job, tick.scheduled_at, exception=error, traceback=frames)
             raise
         finally:
-            self._running_ids.remove(job.id)
-            _current_tick.reset(previous)
+            self._running[pool].pop(job.id, None)
+
+    def _run_function(self, job: Any, tick: Tick) -> None:
+        with self._track(job, tick, self._pool):
+            if inspect.iscoroutine(result := job.func(*job.args, **job.kwargs)):
+                result.close()
+                raise InvalidRequestError("the job returned a coroutine; add an async function to an AsyncIOScheduler")
         self._dispatch(events.EVENT_JOB_EXECUTED, job, tick.scheduled_at, retval=result)
 
-    def _run_coroutine(self, coroutine: Any, tick: Tick) -> object:
-        if not self._loop:
-            coroutine.close()
-            raise InvalidRequestError("the job is a coroutine; use AsyncIOScheduler")
-        future = asyncio.run_coroutine_threadsafe(self._await_job(coroutine, tick), self._loop)
-        while not concurrent.futures.wait([future], 1).done and not future.cancelled():
+    def _run_coroutine(self, job: Any, tick: Tick) -> Iterator[float]:
+        """Starts a job in the event loop, and polls it, because a loop that ends does not notify anyone."""
+        loop, poll_interval = self._scheduler._eventloop, 0.0
+        future = asyncio.run_coroutine_threadsafe(self._await_job(job, tick), loop)
+        while not future.done():
             # A loop that has only stopped can run again, unless the process is exiting.
-            if (self._loop.is_closed() or _is_exiting() and not self._loop.is_running()) and future.cancel():
+            if (loop.is_closed() or _is_exiting() and not loop.is_running()) and future.cancel():
                 self._interrupt(tick)
                 raise RuntimeError("the event loop ended before the job did")
-        result = future.result()
-        if isinstance(result, SystemExit):
-            raise result
-        return result
+            poll_interval = min(poll_interval + 0.001, 0.25)
+            yield poll_interval
+        if system_exit := future.result():
+            raise system_exit
 
-    async def _await_job(self, coroutine: Any, tick: Tick) -> object:
+    async def _await_job(self, job: Any, tick: Tick) -> SystemExit | None:
         """Awaits a job. Its own SystemExit is returned, or it would stop the event loop of every replica in turn."""
         # Only a shutdown, which cancels all tasks, cancels the sentinel.
         loop = asyncio.get_running_loop()
@@ -180,7 +209,10 @@ class _Executor(BaseExecutor):
         sentinel.add_done_callback(lambda _: self._interrupt(tick) if sentinel.cancelled() else None)
         loop.create_task(asyncio.wait_for(sentinel, None))
         try:
-            return await coroutine
+            with self._track(job, tick, self._coroutine_pool):
+                result = await job.func(*job.args, **job.kwargs)
+            self._dispatch(events.EVENT_JOB_EXECUTED, job, tick.scheduled_at, retval=result)
+            return None
         except asyncio.CancelledError:
             # The job may just have awaited another canceled task. Python 3.11 and later reveal the difference.
             cancelling = getattr(asyncio.current_task(), "cancelling", None)
@@ -320,9 +352,9 @@ def _check_options(options: dict[str, Any], trigger: _Trigger | None) -> None:
 
 class _ThreadScheduler(_Scheduler):
     def shutdown(self, wait: bool = True) -> None:
-        """Leaves the queued ticks to the other replicas. Running jobs get close_timeout, even without wait."""
+        """Starts only the ticks that are waiting for a thread. Each job gets close_timeout, even without wait."""
         super().shutdown(wait)
-        self._runner.stop(wait)
+        self._runner.stop(wait, run_ready=True)
 
 
 class BackgroundScheduler(_ThreadScheduler, background.BackgroundScheduler):
@@ -336,7 +368,7 @@ class BlockingScheduler(_ThreadScheduler, blocking.BlockingScheduler):
         try:
             super()._main_loop()
         except BaseException:  # usually from a signal handler
-            self._runner.stop(wait=False)
+            self._runner.stop(wait=False, run_ready=True)
             raise
 
 
@@ -350,8 +382,4 @@ class AsyncIOScheduler(_Scheduler, asyncio_scheduler.AsyncIOScheduler):
     async def aclose(self) -> None:
         """Shuts down, and waits up to close_timeout for running jobs. A job must not await it."""
         self.shutdown()
-        executor = concurrent.futures.ThreadPoolExecutor(1)  # stuck jobs may have filled the default one
-        try:
-            await asyncio.get_running_loop().run_in_executor(executor, self._runner.stop)
-        finally:
-            executor.shutdown(wait=False)
+        await run_blocking(lambda _: self._runner.stop())  # stuck jobs may have filled the default executor

@@ -1,4 +1,4 @@
-"""A Celery beat scheduler that runs on several replicas, and sends each due task once (issue 67).
+"""A Celery beat scheduler that runs on several replicas, and sends each due task once.
 
     celery -A shop beat --scheduler sidelock.celery:Scheduler
 
@@ -10,6 +10,7 @@ from __future__ import annotations
 import contextlib
 import copy
 import functools
+import itertools
 import signal
 from collections.abc import Iterator
 from datetime import datetime, timedelta
@@ -54,7 +55,6 @@ class Scheduler(beat.Scheduler):
         self._runner = Runner(prefix, setting("sidelock_client"), max_attempts, setting("sidelock_ttl"), _SEND_TIMEOUT)
         self._sender = Pool(1)
         self._send_error: Exception | None = None
-        self._next_ticks: dict[Job, int | None] = {}
         self._checked_at = 0  # the ticks up to this time have been queued
         super().__init__(app, *args, **kwargs)
 
@@ -68,17 +68,19 @@ class Scheduler(beat.Scheduler):
     def tick(self, *args: Any, **kwargs: Any) -> float:
         """Queues the ticks that are due, and returns the seconds until the next one. It does not block."""
         now = current_time()
-        if not self.schedules_equal(self.old_schedulers, self.schedule):
-            self._load_jobs(now)
-        self._checked_at = now
-        for job, due in self._next_ticks.items():
+        wake_at = now + 1000 * min(float(self.max_interval), MAX_SLEEP)
+        for job in map(self._to_job, list(self.schedule.values())):
+            if not self._checked_at:
+                self._runner.catch_up(job, now)
             times = []
+            due = job.schedule.next_tick(self._checked_at or now)
             while due and due <= now:
                 times.append(due)
-                due = self._next_ticks[job] = job.schedule.next_tick(due)
+                due = job.schedule.next_tick(due)
             self._runner.submit(job, *times)
-        delays = [(due - current_time()) / 1000 for due in self._next_ticks.values() if due]
-        return max(0, min(float(self.max_interval), MAX_SLEEP, *delays))
+            wake_at = min(wake_at, due or wake_at)
+        self._checked_at = now
+        return max(0, wake_at - current_time()) / 1000
 
     def apply_async(self, *args: Any, **kwargs: Any) -> Any:
         """Publishes a task, and records a failure, which apply_entry only logs."""
@@ -92,14 +94,6 @@ class Scheduler(beat.Scheduler):
         """Waits for the tasks that are being sent, and leaves the other ticks to the other replicas."""
         self._runner.stop()
         super().close()
-
-    def _load_jobs(self, now: int) -> None:
-        self.old_schedulers: dict[str, Any] = {name: copy.copy(entry) for name, entry in self.schedule.items()}
-        self._next_ticks.clear()
-        for job in map(self._to_job, self.old_schedulers.values()):
-            self._next_ticks[job] = job.schedule.next_tick(self._checked_at or now)
-            if not self._checked_at:
-                self._runner.catch_up(job, now)
 
     def _to_job(self, entry: Any) -> Job:
         self._runner.lock_name(entry.name)
@@ -131,14 +125,14 @@ class Scheduler(beat.Scheduler):
         next_match = functools.partial(_next_match, source)
         if not next_match(datetime(2000, 1, 1)):
             raise InvalidRequestError(f"entry {entry.name!r} is never due; check its day and month")
-        return CronSchedule(_format_crontab(source), self.app.timezone, next_match, hourly=len(source.hour) == 24)
+        return CronSchedule(repr(source), self.app.timezone, next_match, hourly=len(source.hour) == 24)
 
     @contextlib.contextmanager
     def _connect(self, entry: Any) -> Iterator[Work]:
         """Opens a connection for one tick. An idle one could turn out to be broken only after the tick has started."""
         self.app.set_current()
         with self.app.connection_for_write() as connection:
-            connection.ensure_connection(max_retries=1, interval_start=0)
+            connection.ensure_connection(max_retries=len(connection.alt) or 1, interval_start=0)  # try every broker
             yield functools.partial(self._send, entry, self.Producer(connection.default_channel, auto_declare=False))
 
     def _send(self, entry: Any, producer: Any, tick: Tick) -> None:
@@ -172,23 +166,13 @@ def _exit_on_first_sigterm(sender: Any, **_: Any) -> None:
 signals.beat_embedded_init.connect(_exit_on_first_sigterm)
 
 
-def _format_crontab(crontab: Any) -> str:
-    sizes = {"minute": 60, "hour": 24, "day_of_month": 31, "month_of_year": 12, "day_of_week": 7}
-    fields = []
-    for name, size in sizes.items():
-        values = sorted(getattr(crontab, name))
-        fields.append("*" if len(values) == size else ",".join(map(str, values)))
-    return " ".join(fields)
-
-
 def _next_match(crontab: Any, after: datetime) -> datetime | None:
     """Returns the next time that matches. Unlike cron, Celery requires both the day and the weekday to match."""
-    times = [(hour, minute) for hour in sorted(crontab.hour) for minute in sorted(crontab.minute)]
     for days in range(_MAX_DAYS_BETWEEN_MATCHES):
         day = after + timedelta(days)
         date_matches = day.month in crontab.month_of_year and day.day in crontab.day_of_month
         if date_matches and day.isoweekday() % 7 in crontab.day_of_week:
-            for hour, minute in times:
+            for hour, minute in itertools.product(sorted(crontab.hour), sorted(crontab.minute)):
                 if days or (hour, minute) > (after.hour, after.minute):
                     return day.replace(hour=hour, minute=minute, second=0, microsecond=0)
     return None

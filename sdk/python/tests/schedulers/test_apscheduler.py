@@ -76,6 +76,22 @@ class APSchedulerTest(support.TestCase):
         scheduler.start()
         self.assertLess(self.events.get(timeout=TIMEOUT).scheduled_run_time, datetime.now(timezone.utc))
 
+    def test_backlog_is_dropped_when_its_job_is_turned_off(self):
+        for method, *args in ("remove_job", "job"), ("pause_job", "job"), ("pause",), ("shutdown",):
+            with self.subTest(method):
+                scheduler = self.scheduler()
+                scheduler.add_job(lambda: None, coalesce=False, **OFTEN)
+                with self.client.lock(f"{self.name}/job"):
+                    with mock.patch.object(self.client, "lock", wraps=self.client.lock) as lock:
+                        scheduler.start()
+                        eventually(lambda: lock.call_count > 2)
+                    getattr(scheduler, method)(*args)
+                    eventually(lambda: not scheduler._runner.queues)
+
+    def test_coroutine_that_nothing_awaits_fails_its_tick(self):
+        self.start_with_past_ticks(lambda: asyncio.sleep(0))
+        self.assertIsInstance(self.events.get(timeout=TIMEOUT).exception, sidelock.InvalidRequestError)
+
     def test_scheduler_arguments_apply(self):
         logger = mock.Mock()
         scheduler = self.scheduler(
@@ -160,7 +176,7 @@ class APSchedulerTest(support.TestCase):
             @scheduler.scheduled_job("interval", seconds=0.05, id="job")
             def job():
                 started.set()
-                support.eventually(lambda: not scheduler._runner._accepting)
+                support.eventually(lambda: not scheduler._runner.accepting)
                 print("finished")
 
             child = multiprocessing.get_context("fork").Process(target=lambda: (scheduler.start(), started.wait()))
@@ -268,7 +284,7 @@ class APSchedulerTest(support.TestCase):
             await started.wait()
             return scheduler
 
-        self.assertFalse(asyncio.run(main())._runner._accepting)
+        self.assertFalse(asyncio.run(main())._runner.accepting)
         self.await_round("done")
 
     def test_close_timeout_bounds_a_coroutine_that_defers_its_cancellation(self):
@@ -353,6 +369,22 @@ class APSchedulerTest(support.TestCase):
             await_loss()
 
         scheduler.start()
+        self.assert_close_timeout()
+
+    def test_close_timeout_bounds_a_tick_that_starts_after_the_shutdown(self):
+        def job():
+            if scheduler.running:
+                eventually(lambda: all(map(scheduler._runner.is_ready, "ab")))
+                scheduler.shutdown(wait=False)
+            else:
+                await_loss()
+
+        executors = {"default": {"type": "threadpool", "max_workers": 1}}
+        scheduler = self.scheduler(BlockingScheduler, client=self.new_client(close_timeout=1), executors=executors)
+        for name in "ab":
+            scheduler.add_job(job, "cron", year=2020, month=1, day=1, id=name).modify(next_run_time=PAST)
+        scheduler.start()
+        self.events.get(timeout=TIMEOUT)
         self.assert_close_timeout()
 
     def test_close_timeout_bounds_a_listener_for_missed_ticks(self):

@@ -89,7 +89,7 @@ class CeleryTest(support.TestCase):
             @signals.before_task_publish.connect
             def terminate_twice(**_):
                 os.kill(os.getpid(), signal.SIGTERM)
-                support.eventually(lambda: not child.service.scheduler._runner._accepting)
+                support.eventually(lambda: not child.service.scheduler._runner.accepting)
                 os.kill(os.getpid(), signal.SIGTERM)
                 print("finished", flush=True)
 
@@ -107,6 +107,7 @@ class CeleryTest(support.TestCase):
         self.assertEqual(self.run_ticks(self.scheduler(crontab(), beat_cron_starting_deadline=60), 60), 0)
         self.assertEqual(self.run_ticks(self.scheduler(60, beat_cron_starting_deadline=60), 60), 1)
 
+    @mock.patch("sidelock.celery.current_time", lambda: 1000)
     def test_max_loop_interval_limits_the_sleep(self):
         self.assertEqual(self.scheduler(beat_schedule={}, beat_max_loop_interval=2).tick(), 2)
 

@@ -20,6 +20,7 @@ import kombu
 import redis
 import support
 from apscheduler import events
+from apscheduler.jobstores.memory import MemoryJobStore
 from apscheduler.schedulers.asyncio import AsyncIOScheduler
 from apscheduler.schedulers.blocking import BlockingScheduler
 from apscheduler.triggers.interval import IntervalTrigger
@@ -164,6 +165,23 @@ class CeleryTest(DifferentialCase):
         for restart in False, True:
             with self.subTest(restart=restart):
                 self.assert_same(lambda: self.run_with_outage(restart), 9)
+
+    def test_restart_sends_a_missed_first_tick(self):
+        def scenario():
+            for minute in 0, 5, 20:
+                self.now = self.at(minute)
+                self.start({"job": crontab(minute=10)})
+                self.step()
+                self.scheduler.close()
+
+        self.assert_same(scenario, 1)
+
+    def test_failover_reaches_the_last_broker(self):
+        def scenario():
+            self.start({"job": 60}, broker_url=["redis://127.0.0.1:1", "redis://127.0.0.1:2", "memory://"])
+            self.run_until(2)
+
+        self.assert_same(scenario, 1)
 
     def test_starting_deadline(self):
         def scenario():
@@ -380,20 +398,92 @@ class APSchedulerTest(DifferentialCase):
 
         self.assert_same(scenario, 7)
 
-    def test_tick_is_skipped_while_its_job_runs(self):
+    def test_restart_is_like_that_with_a_persistent_store(self):
         def scenario():
-            finish = threading.Event()
-            self.start()
+            store = MemoryJobStore()
+            store.shutdown = lambda: None  # so that it keeps its jobs
+            for first, last in (0, 40), (45, 48), (220, 280):
+                self.now = self.at(first)
+                stores = {} if self.ours else {"default": store}
+                self.start(jobstores=stores, job_defaults={"misfire_grace_time": grace})
+                if not self.scheduler.get_jobs():
+                    self.add("ran before", "cron", minute=30)
+                    self.add("never ran", "cron", minute=50)
+                self.run_until(last)
+                self.scheduler.shutdown()
+
+        for grace, count in (None, 5), (1800, 4), (60, 3):
+            with self.subTest(grace=grace):
+                self.assert_same(scenario, count)
+
+    def test_job_is_turned_off_during_its_jitter(self):
+        def scenario():
+            self.start(job_defaults={"misfire_grace_time": None})
+            removed, paused, _ = (self.add(name, "cron", minute=1, jitter=1800) for name in ("removed", "paused", "on"))
+            self.add("last tick", "cron", minute=1, jitter=1800, end_date=self.at(35))
+            self.now = self.at(1)
+            self.scheduler._process_jobs()
+            if self.ours:
+                eventually(lambda: all(queue.was_delayed for queue in self.scheduler._runner.queues.values()))
+            removed.remove()
+            paused.pause()
+            self.now = self.at(40)
+            self.step()
+
+        self.patch("apscheduler.triggers.base.random", SimpleNamespace(uniform=max))
+        self.patch("sidelock._scheduling.runner.MAX_SLEEP", 0.01)
+        self.assert_same(scenario, 2)
+
+    def occupy_only_worker(self, **defaults):
+        """Starts a job that runs until the returned event is set, and makes another wait for its thread."""
+        finish = threading.Event()
+        executors = {"default": {"type": "threadpool", "max_workers": 1}}
+        self.start(executors=executors, job_defaults={"misfire_grace_time": None, **defaults})
+        self.scheduler.add_job(lambda: (self.record("slow"), finish.wait(TIMEOUT)), "cron", minute=30, id="slow")
+        self.add("waiting", "cron", minute=31)
+        self.step()
+        for minute in 30, 31:
+            self.now = self.at(minute)
+            self.scheduler._process_jobs()
+            eventually(lambda: self.log)
+        return finish
+
+    def test_tick_is_skipped_while_its_job_runs_or_waits_for_a_worker(self):
+        def scenario():
+            finish = self.occupy_only_worker(coalesce=coalesce)
             self.scheduler.add_listener(lambda _: self.record("skipped"), events.EVENT_JOB_MAX_INSTANCES)
-            self.scheduler.add_job(lambda: (self.record("ran"), finish.wait(TIMEOUT)), "cron", minute=30, id="job")
-            for minute in 30, 90:
-                self.now = self.at(minute)
-                self.scheduler._process_jobs()
-                eventually(lambda: self.log)
+            self.now = self.at(91)
+            self.scheduler._process_jobs()
             finish.set()
             self.run_until(160)
 
+        for coalesce in True, False:
+            with self.subTest(coalesce=coalesce):
+                self.assert_same(scenario, 6)
+
+    def test_job_is_added_while_all_workers_are_busy(self):
+        def scenario():
+            finish = self.occupy_only_worker()
+            self.add("added", "cron", minute=40)
+            self.now = self.at(40)
+            self.scheduler._process_jobs()
+            finish.set()
+            self.step()
+
         self.assert_same(scenario, 3)
+
+    def test_shutdown_runs_the_ticks_that_wait_for_a_worker(self):
+        def scenario():
+            finish = self.occupy_only_worker()
+            stopped = self.pool.submit(self.scheduler.shutdown, wait)
+            eventually(lambda: not (self.scheduler._runner.accepting if self.ours else self.scheduler.running))
+            finish.set()
+            stopped.result(TIMEOUT)
+            eventually(lambda: wait or len(self.log) == 2)
+
+        for wait in True, False:
+            with self.subTest(wait=wait):
+                self.assert_same(scenario, 2)
 
     def run_together(self, function, count):
         for n in range(count):
@@ -432,11 +522,27 @@ class APSchedulerTest(DifferentialCase):
 
         asyncio.run(main())
 
-    def test_event_loop_limits_functions_but_not_coroutines(self):
+    def test_event_loop_limits_functions(self):
+        self.run_both(lambda: self.run_in_loop(lambda: self.assert_threads(2)))
+
+    def test_coroutines_run_at_once_without_a_thread_each(self):
         async def job():
             self.record()
-            while len(self.log) < 12:
+            while len(self.log) < 30:
                 await asyncio.sleep(0.01)
+            added.append(len(set(threading.enumerate()) - existing))
 
-        self.run_both(lambda: self.run_in_loop(lambda: self.assert_threads(2)))
-        self.assert_same(lambda: self.run_in_loop(lambda: self.run_together(job, 12)), 12)
+        existing, added = set(threading.enumerate()), []
+        self.assert_same(lambda: self.run_in_loop(lambda: self.run_together(job, 30)), 30)
+        self.assertLess(max(added), 15)
+
+    def test_listeners_run_in_the_event_loop(self):
+        def scenario():
+            self.scheduler.add_listener(lambda _: self.record(threading.get_ident()), events.EVENT_JOB_EXECUTED)
+            self.scheduler.add_job(asyncio.sleep, "cron", [0], minute=1, id="coroutine", misfire_grace_time=None)
+            self.scheduler.add_job(lambda: None, "cron", minute=1, id="function", misfire_grace_time=None)
+            self.now = self.at(1)
+            self.step()
+            eventually(lambda: len(self.log) == 2)
+
+        self.assert_same(lambda: self.run_in_loop(scenario), 2)

@@ -40,7 +40,7 @@ class History:
     schedule: str = ""  # of the replica that recorded the last start
     ranges: list[Range] = field(default_factory=list)  # oldest first
     last_started: int | None = None
-    attempts: int = 0  # at last_started
+    attempts: int = 0  # at last_started, or 0 if that is only the tick before the job was first added
     # Each replica's last start, oldest first. A replica that got no response to its write finds out here
     # that the tick is still its own to run.
     starts: dict[str, Start] = field(default_factory=dict)

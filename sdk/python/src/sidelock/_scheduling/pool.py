@@ -15,8 +15,8 @@ _IDLE_TIMEOUT = 90  # seconds, after which a thread exits
 class Pool:
     """Runs tasks in up to size threads. A task is a generator that yields the seconds for which it frees its thread."""
 
-    def __init__(self, size: float) -> None:
-        self._size = size
+    def __init__(self, size: int) -> None:
+        self.size = size
         self._changed = threading.Condition()
         self._waiting: list[tuple[float, int, Iterator[float]]] = []  # a heap, by the time to resume
         self._busy = 0
@@ -24,7 +24,7 @@ class Pool:
 
     def submit(self, task: Iterator[float], delay: float = 0) -> None:
         with self._changed:
-            if self._threads < min(self._size, self._busy + len(self._waiting) + 1):
+            if self._threads < min(self.size, self._busy + len(self._waiting) + 1):
                 new_thread("sidelock-job", self._run).start()
                 self._threads += 1
             heapq.heappush(self._waiting, (now() + delay, id(task), task))

@@ -16,7 +16,7 @@ import multiprocessing.util
 import os
 import random
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator, Iterator
 from dataclasses import dataclass, field
 from datetime import datetime
 
@@ -58,7 +58,7 @@ class Tick:
     grant: Grant
 
 
-Work = Callable[[Tick], object]
+Work = Callable[[Tick], object]  # if it is a generator, it runs like a task of a Pool
 
 
 @dataclass(frozen=True)
@@ -75,6 +75,7 @@ class Job:
     coalesce: bool = False
     max_delay: float | None = None
     on_missed: Callable[[datetime], object] | None = None
+    is_enabled: Callable[[], bool] = lambda: True  # otherwise, delayed ticks are dropped
 
     def start_time(self, due: int) -> int:
         """Adds the jitter. It is the same on all replicas, or the shortest of their delays would apply."""
@@ -135,7 +136,7 @@ class Runner:
         self.interrupted: set[Grant] = set()  # see hold_until_exit
         self.exit_releases: list[Callable[[], None]] = []
         self._prefix = prefix
-        self._accepting = False
+        self.accepting = False
         self._pid = 0
 
     def lock_name(self, job_name: str) -> str:
@@ -146,7 +147,7 @@ class Runner:
     def start(self) -> None:
         self._pid = os.getpid()
         self.replica = os.urandom(8).hex()
-        self._accepting = True
+        self.accepting = True
         atexit.register(self._exit)
         # A process that multiprocessing has forked skips atexit.
         self._finalizer = multiprocessing.util.Finalize(None, self.stop, exitpriority=_EXIT_PRIORITY)
@@ -154,7 +155,7 @@ class Runner:
     def submit(self, job: Job, *times: int, only_if_missed: bool = False) -> None:
         """Queues the ticks that were due at the given times. It does not block."""
         with self.changed:
-            if not self._accepting or not times:
+            if not self.accepting or not times:
                 return
             if not (queue := self.queues.get(job.name)):
                 queue = _JobQueue(self, job.name)
@@ -172,28 +173,41 @@ class Runner:
         if job.name not in self.queues and (due := job.schedule.latest_tick(at)):
             self.submit(job, due, only_if_missed=True)
 
-    def stop(self, wait: bool = True) -> None:
-        """Starts no more ticks, limits running ones to close_timeout, and optionally waits. It is idempotent."""
+    def is_ready(self, job_name: str) -> bool:
+        """Reports whether the job has a tick that is known to be due, and has waited only for a thread."""
+        with self.changed:
+            queue = self.queues.get(job_name)
+            return bool(queue and not queue.was_delayed and any(not tick.only_if_missed for tick in queue.ticks))
+
+    def stop(self, wait: bool = True, *, run_ready: bool = False) -> None:
+        """Drops the queued ticks, limits running ones to close_timeout, and optionally waits. It is idempotent.
+
+        With run_ready, ticks that wait only for a thread still start, unless the wait outlasts close_timeout.
+        """
         if self._pid != os.getpid():  # a forked child has none of the threads
             return
         with self.changed:
-            self._accepting = False
-            for queue in self.queues.values():
-                queue.ticks.clear()
+            self.accepting = False
+            queues = self.queues.values()
+            for queue in queues:
+                if queue.was_delayed or not run_ready:
+                    queue.ticks.clear()
                 # This cannot be left to atexit: Python first joins threads, and a stuck job may have started one.
                 if queue.hold:
                     queue.hold.start_close_timeout()
-            if not wait:
+            if not wait or any(queue.holder is threading.current_thread() for queue in queues):
                 return
-            others = [queue for queue in self.queues.values() if queue.holder is not threading.current_thread()]
-            called_by_job = len(others) < len(self.queues)
-            self._drain(others)
-            if not called_by_job and not self.interrupted:
+            if run_ready:
+                timeout = min(self.client._core.close_timeout, threading.TIMEOUT_MAX)
+                self.changed.wait_for(lambda: all(queue.was_delayed or not queue.ticks for queue in queues), timeout)
+                self.stop(wait=False)
+            self._drain(list(queues))
+            if not self.interrupted:
                 atexit.unregister(self._exit)
                 self._finalizer.cancel()
 
     def hold_until_exit(self, tick: Tick) -> None:
-        """Delays the release if a running tick fails, because threads may continue its work (issue 67).
+        """Delays the release if a running tick fails, because threads may continue its work.
 
         Python joins those threads before it exits. If that takes longer than close_timeout, the lock is lost.
         """
@@ -206,7 +220,7 @@ class Runner:
             self.exit_releases.pop()()
 
     def _drain(self, queues: list[_JobQueue]) -> None:
-        """Waits for running ticks. One that outlasts the close timeout loses its lock, which expires (issue 67)."""
+        """Waits for running ticks. One that outlasts the close timeout loses its lock, which expires."""
         deadlines = [min(queue.hold.drain_until, queue.hold.max_hold_at) for queue in queues if queue.hold]
         timeout = max([0, *(deadline - monotonic_now() for deadline in deadlines)]) + _RELEASE_TIMEOUT
         self.changed.wait_for(lambda: not any(queue.holder for queue in queues), min(timeout, threading.TIMEOUT_MAX))
@@ -220,6 +234,7 @@ class _JobQueue:
         self.ticks: list[_QueuedTick] = []
         self.holder: threading.Thread | None = None  # set until the lock is released
         self.hold: Hold | None = None  # set once application code may run under the lock
+        self.was_delayed = False  # a tick has had to wait for more than a thread
         self._runner = runner
         self._job_name = job_name
         self._history = History()  # as last read from the cluster
@@ -230,7 +245,7 @@ class _JobQueue:
         while tick := self._next_tick():
             delay: float | None = _RETRY_INTERVAL
             try:
-                delay = self._attempt(tick)
+                delay = yield from self._attempt(tick)
                 last_message = None
             except BaseException as error:
                 forward_exit(error)  # the program may handle it and continue
@@ -240,6 +255,8 @@ class _JobQueue:
             with self._runner.changed:
                 if delay is None and tick in self.ticks:
                     self.ticks.remove(tick)
+                self.was_delayed |= bool(delay)
+                self._runner.changed.notify_all()
             yield delay or 0
 
     def _next_tick(self) -> _QueuedTick | None:
@@ -251,15 +268,17 @@ class _JobQueue:
                 del self.ticks[:-1]
             return self.ticks[0]
 
-    def _attempt(self, tick: _QueuedTick) -> float | None:
+    def _attempt(self, tick: _QueuedTick) -> Generator[float, None, float | None]:
         """Requests the lock once. Returns the seconds until the next attempt, or None if the tick needs no other."""
         if not tick.unused_tokens and not self._history.may_start(tick.id, self._runner.max_attempts):
+            return None
+        if not tick.unused_tokens and self.was_delayed and not tick.job.is_enabled():
             return None
         if tick.job.jitter and (delay := tick.job.start_time(tick.due) - current_time()) > 0:
             return min(delay / 1000, MAX_SLEEP)
         try:
             with tick.job.prepare() as work:
-                exit_code = self._run_and_release(tick, self._acquire(tick), work)
+                exit_code = yield from self._run_and_release(tick, self._acquire(tick), work)
             return 0 if exit_code and self._runner.max_attempts > 1 else None
         except RoundDoneError:
             return None
@@ -277,11 +296,11 @@ class _JobQueue:
             tick.has_conflict = True  # which does not prove that the work started
         return 0
 
-    def _run_and_release(self, tick: _QueuedTick, grant: Grant, work: Work) -> int | None:
+    def _run_and_release(self, tick: _QueuedTick, grant: Grant, work: Work) -> Generator[float, None, int | None]:
         exit_code = None
         self.holder = threading.current_thread()
         try:
-            exit_code = self._run_if_needed(tick, grant, work)
+            exit_code = yield from self._run_if_needed(tick, grant, work)
             return exit_code
         finally:
             if exit_code and grant in self._runner.interrupted:
@@ -318,13 +337,17 @@ class _JobQueue:
         except SidelockError as error:
             log.warning("job %s: the outcome of tick %s may not be recorded: %s", self.lock_name, tick.round, error)
 
-    def _run_if_needed(self, tick: _QueuedTick, grant: Grant, work: Work) -> int | None:
+    def _run_if_needed(self, tick: _QueuedTick, grant: Grant, work: Work) -> Generator[float, None, int | None]:
         """Returns the work's exit code, or None if it did not start."""
         self._history = History.decode(grant.load())
+        if tick.only_if_missed and not self._history.schedule:  # a new job can miss only the ticks after this one
+            grant.save(History(tick.job.schedule.description, last_started=tick.id).encode())
         with self._runner.changed:
             if tick not in self.ticks:
                 return None
             self.hold = grant._hold
+            if not self._runner.accepting:
+                self.hold.start_close_timeout()
         recorded = any(start.token in tick.unused_tokens for start in self._history.starts.values())
         if not recorded and not self._may_start(tick) or self._skip_if_late(tick):
             return None
@@ -334,7 +357,8 @@ class _JobQueue:
         grant.check()
         tick.unused_tokens.clear()
         try:
-            work(Tick(to_datetime(tick.due), grant))
+            if isinstance(steps := work(Tick(to_datetime(tick.due), grant)), Generator):
+                yield from steps
         except BaseException as error:  # a job that calls sys.exit must not end every replica in turn
             log.exception("job %s: tick %s failed", self.lock_name, tick.round)
             if not isinstance(error, Exception) and is_from_signal(error):
@@ -343,7 +367,7 @@ class _JobQueue:
         return 0
 
     def _may_start(self, tick: _QueuedTick) -> bool:
-        if tick.only_if_missed and tick.id != self._history.last_started:
+        if tick.only_if_missed and (tick.id != self._history.last_started or not self._history.attempts):
             return self._history.was_missed(tick.id, tick.job.schedule.description)
         return self._history.may_start(tick.id, self._runner.max_attempts)
 
