@@ -15,6 +15,7 @@ import java.io.IOException;
 import java.io.InputStreamReader;
 import java.net.URLDecoder;
 import java.nio.charset.StandardCharsets;
+import java.nio.file.Path;
 import java.time.Duration;
 import java.util.Arrays;
 import java.util.HashMap;
@@ -55,6 +56,8 @@ class Program {
             var builder = SidelockClient.builder();
             var closeTimeout = System.getenv("CONFORMANCE_CLOSE_TIMEOUT");
             if (closeTimeout != null) builder.closeTimeout(seconds(closeTimeout));
+            var pair = System.getenv("CONFORMANCE_CLIENT_CERT");
+            if (pair != null) builder.clientCertificate(Path.of(pair), Path.of(pair));
             client = builder.build();
         }
         return client;

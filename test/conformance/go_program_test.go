@@ -44,7 +44,11 @@ type task struct {
 }
 
 func runGoProgram() {
-	c, err := client.New("")
+	var options []client.Option
+	if pair := os.Getenv("CONFORMANCE_CLIENT_CERT"); pair != "" {
+		options = append(options, client.WithClientCertificate(pair, pair))
+	}
+	c, err := client.New("", options...)
 	if err != nil {
 		for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
 			fmt.Println(strings.Fields(lines.Text())[1], "invalid")

@@ -11,7 +11,8 @@ import * as sidelock from "../../sdk/javascript/index.mjs";
 let client;
 try {
   const seconds = process.env.CONFORMANCE_CLOSE_TIMEOUT;
-  client = new sidelock.Client(seconds ? { closeTimeout: `${seconds}s` } : {});
+  const pair = process.env.CONFORMANCE_CLIENT_CERT;
+  client = new sidelock.Client({ closeTimeout: seconds && `${seconds}s`, clientCertFile: pair, clientKeyFile: pair });
 } catch (error) {
   if (!(error instanceof sidelock.InvalidRequestError)) throw error;
   for await (const line of createInterface({ input: process.stdin })) console.log(line.split(" ")[1], "invalid");

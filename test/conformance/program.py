@@ -42,7 +42,11 @@ OPTION_TYPES = {
 }
 
 try:
-    client = sidelock.Client(close_timeout=float(os.environ.get("CONFORMANCE_CLOSE_TIMEOUT", 30)))
+    client = sidelock.Client(
+        close_timeout=float(os.environ.get("CONFORMANCE_CLOSE_TIMEOUT", 30)),
+        client_cert_file=os.environ.get("CONFORMANCE_CLIENT_CERT"),
+        client_key_file=os.environ.get("CONFORMANCE_CLIENT_CERT"),
+    )
 except sidelock.InvalidRequestError:
     for request in sys.stdin:
         print(request.split()[1], "invalid", flush=True)

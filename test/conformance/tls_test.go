@@ -219,3 +219,12 @@ func TestClient_OpenSSLKeyFormats_Authenticate(t *testing.T) {
 		})
 	}
 }
+
+func TestClient_ExplicitCertificate_IgnoresKeyVariables(t *testing.T) {
+	t.Parallel()
+	n := startTLSNode(t)
+	pair := n.ca.IssueClientCert(t, "app")
+	programs := startAll(t, n.API, n.caEnv, "CONFORMANCE_CLIENT_CERT="+testca.WriteFile(t, slices.Concat(pair.Cert, pair.Key)),
+		"SIDELOCK_API_KEY=unknown", "SIDELOCK_API_KEY_FILE="+testca.WriteFile(t, []byte("unknown")))
+	wantLeaderResult(programs, "read", "leader")
+}

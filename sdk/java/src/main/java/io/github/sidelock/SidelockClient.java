@@ -267,6 +267,7 @@ public class SidelockClient implements AutoCloseable {
         private String server;
         private String apiKey;
         private Path apiKeyFile;
+        private boolean hasExplicitApiKey;
         private Path caFile;
         private Path clientCertFile;
         private Path clientKeyFile;
@@ -301,6 +302,7 @@ public class SidelockClient implements AutoCloseable {
         public Builder apiKey(String apiKey) {
             this.apiKey = Objects.requireNonNull(apiKey);
             apiKeyFile = null;
+            hasExplicitApiKey = true;
             return this;
         }
 
@@ -308,6 +310,7 @@ public class SidelockClient implements AutoCloseable {
         public Builder apiKeyFile(Path apiKeyFile) {
             this.apiKeyFile = Objects.requireNonNull(apiKeyFile);
             apiKey = null;
+            hasExplicitApiKey = true;
             return this;
         }
 
@@ -328,6 +331,10 @@ public class SidelockClient implements AutoCloseable {
         public Builder clientCertificate(Path certFile, Path keyFile) {
             clientCertFile = Objects.requireNonNull(certFile);
             clientKeyFile = Objects.requireNonNull(keyFile);
+            if (!hasExplicitApiKey) { // a sidecar ignores the certificate of a request that has a key
+                apiKey = null;
+                apiKeyFile = null;
+            }
             return this;
         }
 
