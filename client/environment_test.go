@@ -2,9 +2,12 @@ package client
 
 import (
 	"crypto/tls"
+	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"strings"
 	"testing"
 
@@ -53,5 +56,26 @@ func TestNew_CredentialVariables_FillInForOptions(t *testing.T) {
 				t.Errorf("the server got %q (%v), want %q (%s)", &got, err, tt.want, tt.wantErr)
 			}
 		})
+	}
+}
+
+func TestNew_RelativeCAFile_IgnoresLaterWorkingDirectory(t *testing.T) {
+	s := httptest.NewTLSServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	defer s.Close()
+	enterDirWithCA := func(ca []byte) {
+		t.Chdir(t.TempDir())
+		if err := os.WriteFile("ca.pem", ca, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	enterDirWithCA(testca.New(t).PEM())
+	c, err := New(s.URL, WithCAFile("ca.pem"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	enterDirWithCA(certificatePEM(s))
+	if err := c.Do(t.Context(), http.MethodGet, "/", nil, io.Discard); !errors.As(err, new(*tls.CertificateVerificationError)) {
+		t.Errorf("got %v, want an untrusted certificate", err)
 	}
 }

@@ -13,13 +13,14 @@ import (
 	"net"
 	"net/http/httptrace"
 	"os"
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 )
 
 // WithCAFile verifies the sidecar's certificate against the CA certificates in a PEM file instead of the system roots.
 // It implies TLS: an address without a scheme means https://, and [New] rejects any other scheme. For a TLS
-// configuration that the options do not cover, use [WithTransport].
+// configuration that the options do not cover, use [WithTransport]. If path is a pipe, it is read only once.
 //
 // All TLS files are read again for each new connection, so they can be replaced while locks are held. [New] fails if
 // they cannot be loaded. If that happens later, as in the middle of a renewal, the client logs a warning and uses their
@@ -28,7 +29,11 @@ import (
 func WithCAFile(path string) Option {
 	return func(c *Client) {
 		c.tlsFiles = cmp.Or(c.tlsFiles, new(tlsFiles))
-		c.tlsFiles.readCA = func() ([]byte, error) { return readPEMFile(path) }
+		absolute := absolutePath(path)
+		c.tlsFiles.readCA = func() ([]byte, error) { return readPEMFile(absolute) }
+		if info, err := os.Stat(absolute); err == nil && !info.Mode().IsRegular() {
+			c.tlsFiles.readCA = sync.OnceValues(c.tlsFiles.readCA) // a second read of a pipe finds nothing, or blocks
+		}
 	}
 }
 
@@ -50,9 +55,18 @@ func WithClientCertificate(certFile, keyFile string) Option {
 			c.optionErr = errors.Join(c.optionErr, errors.New("set both the client certificate file and its key file, or neither"))
 		}
 		c.tlsFiles = cmp.Or(c.tlsFiles, new(tlsFiles))
-		c.tlsFiles.certFile = certFile
-		c.tlsFiles.keyFile = keyFile
+		c.tlsFiles.certFile = absolutePath(certFile)
+		c.tlsFiles.keyFile = absolutePath(keyFile)
 	}
+}
+
+// absolutePath makes path independent of later changes of the working directory, if it can.
+func absolutePath(path string) string {
+	dir, err := os.Getwd()
+	if err != nil || path == "" || os.IsPathSeparator(path[0]) || filepath.VolumeName(path) != "" {
+		return path
+	}
+	return dir + string(filepath.Separator) + path // filepath.Abs would remove ".." without regard to symbolic links
 }
 
 // tlsFiles turns the CA certificates and the client certificate into a TLS configuration.

@@ -3,11 +3,15 @@
 package conformance
 
 import (
+	"bytes"
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
 	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"regexp"
 	"testing"
 	"time"
@@ -226,5 +230,46 @@ func wantValidityError(programs []*program, task string) {
 			p.send("leader", task+"-again", "any")
 			p.awaitValidityError(task+"-again", "unavailable")
 		}
+	}
+}
+
+// A JVM cannot change its working directory, and package client has the test for Go.
+func TestClient_WorkingDirectoryChanges_KeepsCAFile(t *testing.T) {
+	t.Parallel()
+	n := startTLSNode(t)
+	first, second := t.TempDir(), t.TempDir()
+	replaceFile(t, filepath.Join(first, "ca.pem"), string(n.ca.PEM()))
+	replaceFile(t, filepath.Join(second, "ca.pem"), string(testca.New(t).PEM()))
+	for _, l := range []language{
+		{"python", []string{testenv.Python(), "-c", `
+import os, sys, sidelock
+os.chdir(sys.argv[1])
+client = sidelock.Client(ca_file="ca.pem", unavailable_timeout=60)
+os.chdir(sys.argv[2])
+print("read leader", client.leader("any"))`, first, second}},
+		{"javascript", []string{"node", "-e", `
+const { Client } = require("../../sdk/javascript");
+process.chdir(process.argv[1]);
+const client = new Client({ caFile: "ca.pem", retryTimeout: "60s" });
+process.chdir(process.argv[2]);
+client.getLeader("any").then((leader) => console.log("read leader", leader));`, first, second}},
+	} {
+		t.Run(l.name, func(t *testing.T) {
+			t.Parallel()
+			requireLanguage(t, l.name, l.command[0])
+			env := []string{"PYTHONPATH=../../sdk/python/src", "SIDELOCK_SERVER=" + n.API, "SIDELOCK_API_KEY=" + tlsNodeAPIKey}
+			start(t, l, env).await("read", "leader")
+		})
+	}
+}
+
+func TestCLI_CAFromPipe_IsReadOnce(t *testing.T) {
+	t.Parallel()
+	n := startTLSNode(t)
+	cmd := exec.Command(testcluster.Binary(), "run", "job", "--server", n.API, "--api-ca", "/dev/stdin", "--", "true")
+	cmd.Env = append(os.Environ(), "SIDELOCK_API_KEY="+tlsNodeAPIKey)
+	cmd.Stdin = bytes.NewReader(n.ca.PEM())
+	if out, err := cmd.CombinedOutput(); err != nil || bytes.Contains(out, []byte("failed to reload")) {
+		t.Errorf("got %v, want success without a warning:\n%s", err, out)
 	}
 }

@@ -41,7 +41,8 @@ class TLSConfig:
     """Provides the SSLContext for each new connection. It is safe for concurrent use."""
 
     def __init__(self, files: TLSFiles) -> None:
-        self._files = files
+        # The program may change its working directory later.
+        self._files = TLSFiles(*(pathlib.Path(path).absolute() if path else None for path in files))
         self._loaded = self._load(self._read())
         self._failing = False
 
