@@ -97,9 +97,12 @@ func setStaleness(result any, resp *http.Response) {
 	}
 }
 
-// isEmptyAPIResponse reports whether result is a type from package api with none of its fields set, which means that
+// isEmptyAPIResponse reports whether result is a type from package api without any content, which means that
 // the response did not come from a sidecar.
 func isEmptyAPIResponse(result any) bool {
+	if e, ok := result.(*api.Election); ok { // an election without candidates has an empty list
+		return e.Leader == nil && e.Standbys == nil && e.StandbyCount == nil
+	}
 	v := reflect.Indirect(reflect.ValueOf(result))
 	return v.IsZero() && v.Type().PkgPath() == reflect.TypeFor[api.Problem]().PkgPath()
 }

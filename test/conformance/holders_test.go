@@ -52,7 +52,7 @@ func TestHolders_TruncatedList_IsAnError(t *testing.T) {
 	})
 }
 
-func TestHolders_Unknown_IsAnError(t *testing.T) {
+func TestHoldersAndLeader_Unknown_IsAnError(t *testing.T) {
 	t.Parallel()
 	for name, response := range map[string]struct {
 		status            int
@@ -68,7 +68,9 @@ func TestHolders_Unknown_IsAnError(t *testing.T) {
 				w.WriteHeader(response.status)
 				_, _ = io.WriteString(w, response.body)
 			})
-			readHolders(startAll(t, server), "a", func(p *program, task string) { p.await(task, "unavailable") })
+			all := startAll(t, server)
+			readHolders(all, "a", func(p *program, task string) { p.await(task, "unavailable") })
+			wantLeaderResult(all, "read", "unavailable")
 		})
 	}
 }

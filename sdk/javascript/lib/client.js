@@ -93,7 +93,7 @@ class Client {
   }
 
   async getLeader(name, options) {
-    return leaderOf(await this.#readResource("election", name, options));
+    return leaderOf(name, await this.#readResource("election", name, options));
   }
 
   async #readResource(kind, name, options) {
@@ -123,7 +123,7 @@ class Client {
         const { result, problem } = await this.#session.transport.call("GET", path + query, { signal, wait });
         if (signal.aborted) return;
         if (problem) throw errorFromProblem(`election ${name}`, problem);
-        const leader = leaderOf(result);
+        const leader = leaderOf(name, result);
         const state = JSON.stringify(leader);
         if (state !== lastState) yield leader;
         // A proxy may respond without blocking.
@@ -305,7 +305,11 @@ function holdersOf(name, { holders, holder_count: count = 0 }) {
 }
 
 /** Returns the leader in the state of an election. A deposed leader is still listed until its work has stopped. */
-function leaderOf({ leader }) {
+function leaderOf(name, { leader }) {
+  if (leader === undefined) {
+    const message = `election ${name}: response has no leader field; is the server a sidelock node?`;
+    throw new UnavailableError(message, { code: "unreachable" });
+  }
   if (!leader || leader.end_reason) return null;
   const { owner, value, token, metadata } = leader;
   return { owner, value, token, metadata: metadata ?? {} };

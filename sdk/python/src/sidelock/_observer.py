@@ -49,7 +49,7 @@ class _BaseObserver:
             retry_at = now() + _RETRY_INTERVAL
             status, response = poll_election(self._core.endpoint, self._name, index)
             if status == 200:
-                if [leader := leader_of(response)] != self._previous:
+                if [leader := leader_of(self._name, response)] != self._previous:
                     return leader
                 if response["index"] != index:
                     index, in_outage = response["index"], False

@@ -102,7 +102,9 @@ def poll_election(endpoint: Endpoint, name: str, index: int | None) -> tuple[int
     return _request(endpoint, "GET", f"{_path('elections', name)}?index={index}&wait={_POLL_WAIT}s", wait=_POLL_WAIT)
 
 
-def leader_of(election: Message) -> Leader | None:
+def leader_of(name: str, election: Message) -> Leader | None:
+    if "leader" not in election:
+        raise UnavailableError(f"election {name}: response has no leader field; is the server a sidelock node?")
     leader = election["leader"]
     if not leader or leader.get("end_reason"):  # a deposed leader is listed until it has stopped
         return None
@@ -110,7 +112,7 @@ def leader_of(election: Message) -> Leader | None:
 
 
 def read_leader(endpoint: Endpoint, name: str, timeout: float, check: Check) -> Leader | None:
-    return leader_of(_read_resource(endpoint, "election", name, timeout, check))
+    return leader_of(name, _read_resource(endpoint, "election", name, timeout, check))
 
 
 def read_holders(endpoint: Endpoint, name: str, timeout: float, check: Check) -> list[Holder]:

@@ -52,7 +52,7 @@ public class ElectionObserver implements AutoCloseable {
                 finished.awaitUninterruptibly(RETRY_BACKOFF);
                 continue;
             }
-            var leader = Leader.fromElection(state);
+            var leader = Leader.fromElection(election, state);
             if (!leader.equals(reported) && !finished.isDone()) {
                 reported = leader;
                 notifyListener(leader);
@@ -102,7 +102,7 @@ public class ElectionObserver implements AutoCloseable {
     /**
      * Blocks until the observer or its client is closed.
      *
-     * @throws ExecutionException if the sidecar rejected the request, for example because of its API key
+     * @throws ExecutionException if the server is not a sidecar, or rejected the request, as for a wrong API key
      */
     public void await() throws InterruptedException, ExecutionException {
         var failure = finished.get();

@@ -164,7 +164,7 @@ public class SidelockClient implements AutoCloseable {
     public Optional<Leader> leader(String election) throws InterruptedException {
         requireOpen();
         var resource = new Resource("election", List.of(election));
-        return Leader.fromElection(get(resource, "/v1/elections/" + resource.pathSegment()));
+        return Leader.fromElection(resource, get(resource, "/v1/elections/" + resource.pathSegment()));
     }
 
     /**
