@@ -133,7 +133,7 @@ class _Executor(BaseExecutor):
             job.id,
             getattr(job.func, "__qualname__", ""),
             job.trigger.schedule,
-            functools.partial(self._prepare, job),
+            functools.partial(self._prepare, job, contextvars.copy_context()),
             self._select_pool(job),
             jitter=job.trigger.jitter,
             coalesce=job.coalesce,
@@ -147,8 +147,9 @@ class _Executor(BaseExecutor):
 
     def _is_enabled(self, job: Any) -> bool:
         # APScheduler itself removes a job as soon as its last tick is due.
-        exists = self._scheduler.get_job(job.id) or not job.trigger.schedule.next_tick(current_time())
-        return bool(exists and job.next_run_time and self._scheduler.state == base.STATE_RUNNING)
+        current = self._scheduler.get_job(job.id)
+        is_active = current.next_run_time if current else not job.trigger.schedule.next_tick(current_time())
+        return bool(is_active and self._scheduler.state == base.STATE_RUNNING)
 
     def _dispatch(self, code: int, job: Any, scheduled_at: datetime, **details: object) -> None:
         event = events.JobExecutionEvent(code, job.id, "default", scheduled_at, **details)
@@ -157,18 +158,20 @@ class _Executor(BaseExecutor):
         else:
             self._scheduler._dispatch_event(event)
 
-    def _prepare(self, job: Any) -> contextlib.AbstractContextManager[Work]:
+    def _prepare(self, job: Any, context: contextvars.Context) -> contextlib.AbstractContextManager[Work]:
         if self._loop and not self._loop.is_running():
             raise RuntimeError("the event loop is not running")
-        run = self._run_function if self._select_pool(job) is self._pool else self._run_coroutine
-        return contextlib.nullcontext(lambda tick: contextvars.copy_context().run(run, job, tick))
+        if self._loop and iscoroutinefunction_partial(job.func):
+            return contextlib.nullcontext(functools.partial(self._run_coroutine, self._loop, context, job))
+        return contextlib.nullcontext(functools.partial(contextvars.copy_context().run, self._run_function, job))
 
     @contextlib.contextmanager
     def _track(self, job: Any, tick: Tick, pool: Pool) -> Iterator[None]:
         """Marks the job as running, and reports its failure."""
         self._logger.info("running job %s, which was due at %s", job.id, tick.scheduled_at)
         _current_tick.set(tick)
-        self._running[pool][job.id] = current_time()
+        running = self._running[pool]  # a restart of the scheduler replaces the pools
+        running[job.id] = current_time()
         try:
             yield
         except GeneratorExit:  # Python is destroying a coroutine whose loop has ended
@@ -178,7 +181,7 @@ class _Executor(BaseExecutor):
             self._dispatch(events.EVENT_JOB_ERROR, job, tick.scheduled_at, exception=error, traceback=frames)
             raise
         finally:
-            self._running[pool].pop(job.id, None)
+            running.pop(job.id, None)
 
     def _run_function(self, job: Any, tick: Tick) -> None:
         with self._track(job, tick, self._pool):
@@ -187,10 +190,12 @@ class _Executor(BaseExecutor):
                 raise InvalidRequestError("the job returned a coroutine; add an async function to an AsyncIOScheduler")
         self._dispatch(events.EVENT_JOB_EXECUTED, job, tick.scheduled_at, retval=result)
 
-    def _run_coroutine(self, job: Any, tick: Tick) -> Iterator[float]:
+    def _run_coroutine(
+        self, loop: asyncio.AbstractEventLoop, context: contextvars.Context, job: Any, tick: Tick
+    ) -> Iterator[float]:
         """Starts a job in the event loop, and polls it, because a loop that ends does not notify anyone."""
-        loop, poll_interval = self._scheduler._eventloop, 0.0
-        future = asyncio.run_coroutine_threadsafe(self._await_job(job, tick), loop)
+        poll_interval = 0.0
+        future = context.run(lambda: asyncio.run_coroutine_threadsafe(self._await_job(job, tick), loop))
         while not future.done():
             # A loop that has only stopped can run again, unless the process is exiting.
             if (loop.is_closed() or _is_exiting() and not loop.is_running()) and future.cancel():

@@ -28,6 +28,8 @@ __all__ = ["Scheduler"]
 
 _SEND_TIMEOUT = 30  # seconds, so that a replica that hangs in a publish does not block the others
 _MAX_DAYS_BETWEEN_MATCHES = 40 * 366  # for February 29 on a given weekday
+# The cluster stores this description. A crontab's repr differs between versions of Celery.
+_CRONTAB_FORMAT = "{0._orig_minute} {0._orig_hour} {0._orig_day_of_month} {0._orig_month_of_year} {0._orig_day_of_week}"
 
 
 class Scheduler(beat.Scheduler):
@@ -125,7 +127,7 @@ class Scheduler(beat.Scheduler):
         next_match = functools.partial(_next_match, source)
         if not next_match(datetime(2000, 1, 1)):
             raise InvalidRequestError(f"entry {entry.name!r} is never due; check its day and month")
-        return CronSchedule(repr(source), self.app.timezone, next_match, hourly=len(source.hour) == 24)
+        return CronSchedule(_CRONTAB_FORMAT.format(source), self.app.timezone, next_match, hourly=len(source.hour) == 24)
 
     @contextlib.contextmanager
     def _connect(self, entry: Any) -> Iterator[Work]:

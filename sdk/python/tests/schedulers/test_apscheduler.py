@@ -88,6 +88,46 @@ class APSchedulerTest(support.TestCase):
                     getattr(scheduler, method)(*args)
                     eventually(lambda: not scheduler._runner.queues)
 
+    def test_backlog_of_a_replaced_job_is_dropped_when_it_is_paused(self):
+        scheduler = self.scheduler()
+        scheduler.add_job(lambda: None, **OFTEN)
+        with self.client.lock(f"{self.name}/job"):
+            scheduler.start()
+            eventually(lambda: scheduler._runner.queues)
+            scheduler.add_job(lambda: None, replace_existing=True, next_run_time=None, **OFTEN)
+            eventually(lambda: not scheduler._runner.queues)
+
+    def test_job_that_outlasts_a_restart_of_its_scheduler_succeeds(self):
+        scheduler = self.scheduler()
+
+        @scheduler.scheduled_job(**OFTEN)
+        def job():
+            scheduler.shutdown(wait=False)
+            scheduler.start()
+
+        scheduler.start()
+        self.assertEqual(self.events.get(timeout=TIMEOUT).code, events.EVENT_JOB_EXECUTED)
+
+    def test_coroutine_whose_start_is_recorded_during_a_shutdown_runs(self):
+        def save(grant, data, save=sidelock.Grant.save):
+            saving.set()
+            stopped.wait(TIMEOUT)
+            save(grant, data)
+
+        async def main():
+            scheduler = self.scheduler(AsyncIOScheduler)
+            scheduler.add_job(asyncio.sleep, "cron", [0], year=2020, id="job").modify(next_run_time=PAST)
+            scheduler.start()
+            await asyncio.to_thread(saving.wait, TIMEOUT)
+            scheduler.shutdown()
+            await asyncio.sleep(0)
+            stopped.set()
+            return await asyncio.to_thread(self.events.get, timeout=TIMEOUT)
+
+        saving, stopped = threading.Event(), threading.Event()
+        with mock.patch.object(sidelock.Grant, "save", save):
+            self.assertEqual(asyncio.run(main()).code, events.EVENT_JOB_EXECUTED)
+
     def test_coroutine_that_nothing_awaits_fails_its_tick(self):
         self.start_with_past_ticks(lambda: asyncio.sleep(0))
         self.assertIsInstance(self.events.get(timeout=TIMEOUT).exception, sidelock.InvalidRequestError)

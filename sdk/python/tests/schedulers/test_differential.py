@@ -5,6 +5,7 @@ too long when the UTC offset changes. Scenarios count minutes from midnight UTC.
 """
 
 import asyncio
+import contextvars
 import os
 import subprocess
 import tempfile
@@ -535,6 +536,17 @@ class APSchedulerTest(DifferentialCase):
         existing, added = set(threading.enumerate()), []
         self.assert_same(lambda: self.run_in_loop(lambda: self.run_together(job, 30)), 30)
         self.assertLess(max(added), 15)
+
+    def test_coroutines_inherit_context_variables(self):
+        async def job():
+            self.record(tenant.get(None))
+
+        def scenario():
+            tenant.set("shop")
+            self.run_together(job, 1)
+
+        tenant = contextvars.ContextVar("tenant")
+        self.assert_same(lambda: self.run_in_loop(scenario), 1)
 
     def test_listeners_run_in_the_event_loop(self):
         def scenario():

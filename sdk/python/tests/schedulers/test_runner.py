@@ -197,6 +197,27 @@ class RunnerTest(support.TestCase):
         eventually(lambda: support.lock_state(self.path)["state"] == "free")
         self.assertEqual((self.ran, self.round()["state"]), ([1], "done"))
 
+    def test_stopped_replica_does_not_wait_for_a_lock(self):
+        def prepare():
+            runner.stop(wait=False, run_ready=True)
+            prepare_once.side_effect = job.prepare
+            return job.prepare()
+
+        runner, job, prepare_once = self.replica(), self.job(), mock.Mock(side_effect=prepare)
+        with self.client.lock(f"{self.name}/job"):
+            runner.submit(dataclasses.replace(job, prepare=prepare_once), HOUR)
+            self.drain(runner)
+
+    def test_stopped_replica_leaves_retries_to_others(self):
+        def fail():
+            runner.stop(wait=False, run_ready=True)
+            raise OSError("the application has closed its database")
+
+        runner, self.work = self.replica(max_attempts=3), fail
+        runner.submit(self.job(), HOUR)
+        self.drain(runner)
+        self.assertEqual(self.ran, [1])
+
     def test_late_tick_is_missed_unless_it_ran_elsewhere(self):
         missed = []
         self.run_ticks([1])

@@ -49,6 +49,9 @@ class SchedulesTest(unittest.TestCase):
                             self.assertEqual(format_time(schedule.next_tick(start)), format_time(tick))
                         self.assertEqual(schedule.latest_tick(tick - 1), previous)
 
+    def test_stored_description_does_not_depend_on_the_celery_version(self):
+        self.assertEqual(celery_schedule("UTC", 1, 2, 3, 4, 5).description, "1 2 3 4 5 in UTC")
+
     def test_start_and_end_dates_apply(self):
         options = {"start_date": "2030-01-01 03:00:00", "end_date": "2030-01-02 02:00:00", "jitter": 9}
         for source in IntervalTrigger(days=1, timezone="UTC", **options), CronTrigger(hour=3, timezone="UTC", **options):

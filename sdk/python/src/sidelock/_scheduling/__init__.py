@@ -1,1 +1,1 @@
-"""What sidelock.celery and sidelock.apscheduler have in common (issue 67)."""
+"""What sidelock.celery and sidelock.apscheduler have in common."""

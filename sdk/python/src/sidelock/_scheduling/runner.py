@@ -272,14 +272,14 @@ class _JobQueue:
         """Requests the lock once. Returns the seconds until the next attempt, or None if the tick needs no other."""
         if not tick.unused_tokens and not self._history.may_start(tick.id, self._runner.max_attempts):
             return None
-        if not tick.unused_tokens and self.was_delayed and not tick.job.is_enabled():
+        if not tick.unused_tokens and self.was_delayed and not (self._runner.accepting and tick.job.is_enabled()):
             return None
         if tick.job.jitter and (delay := tick.job.start_time(tick.due) - current_time()) > 0:
             return min(delay / 1000, MAX_SLEEP)
         try:
             with tick.job.prepare() as work:
                 exit_code = yield from self._run_and_release(tick, self._acquire(tick), work)
-            return 0 if exit_code and self._runner.max_attempts > 1 else None
+            return 0 if exit_code and self._runner.max_attempts > 1 and self._runner.accepting else None
         except RoundDoneError:
             return None
         except RoundFailedError:  # a later round has closed this one, which does not prove that the work started
