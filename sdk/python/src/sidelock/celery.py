@@ -10,10 +10,9 @@ from __future__ import annotations
 import contextlib
 import copy
 import functools
-import itertools
 import signal
 from collections.abc import Iterator
-from datetime import datetime, timedelta
+from datetime import datetime, timezone
 from typing import Any
 
 from celery import beat, schedules, signals
@@ -27,7 +26,6 @@ from ._scheduling.schedules import CronSchedule, IntervalSchedule, Schedule, cur
 __all__ = ["Scheduler"]
 
 _SEND_TIMEOUT = 30  # seconds, so that a replica that hangs in a publish does not block the others
-_MAX_DAYS_BETWEEN_MATCHES = 40 * 366  # for February 29 on a given weekday
 # The cluster stores this description. A crontab's repr differs between versions of Celery.
 _CRONTAB_FORMAT = "{0._orig_minute} {0._orig_hour} {0._orig_day_of_month} {0._orig_month_of_year} {0._orig_day_of_week}"
 
@@ -125,7 +123,7 @@ class Scheduler(beat.Scheduler):
         if not self.app.conf.timezone and not self.app.conf.enable_utc:
             raise InvalidRequestError(f"entry {entry.name!r} depends on the machine's time zone; set app.conf.timezone")
         next_match = functools.partial(_next_match, source)
-        if not next_match(datetime(2000, 1, 1)):
+        if not next_match(datetime(2000, 1, 1, tzinfo=timezone.utc)):
             raise InvalidRequestError(f"entry {entry.name!r} is never due; check its day and month")
         return CronSchedule(_CRONTAB_FORMAT.format(source), self.app.timezone, next_match, hourly=len(source.hour) == 24)
 
@@ -168,13 +166,11 @@ def _exit_on_first_sigterm(sender: Any, **_: Any) -> None:
 signals.beat_embedded_init.connect(_exit_on_first_sigterm)
 
 
-def _next_match(crontab: Any, after: datetime) -> datetime | None:
-    """Returns the next time that matches. Unlike cron, Celery requires both the day and the weekday to match."""
-    for days in range(_MAX_DAYS_BETWEEN_MATCHES):
-        day = after + timedelta(days)
-        date_matches = day.month in crontab.month_of_year and day.day in crontab.day_of_month
-        if date_matches and day.isoweekday() % 7 in crontab.day_of_week:
-            for hour, minute in itertools.product(sorted(crontab.hour), sorted(crontab.minute)):
-                if days or (hour, minute) > (after.hour, after.minute):
-                    return day.replace(hour=hour, minute=minute, second=0, microsecond=0)
-    return None
+def _next_match(crontab: Any, after: datetime) -> Any:
+    """Returns the next time that matches, as if the crontab were in UTC."""
+    in_utc = copy.copy(crontab)
+    in_utc.tz, in_utc.nowfun = timezone.utc, lambda: after
+    try:
+        return after + in_utc.remaining_delta(after)[1]
+    except RuntimeError:  # Celery found no matching date
+        return None
