@@ -57,7 +57,7 @@ def current_tick() -> Tick:
 
 
 class _Trigger(BaseTrigger):
-    """Fires at the ticks of a schedule. The runner applies the jitter, so that it does not change a tick's ID."""
+    """Fires at the ticks of a schedule, plus their jitter."""
 
     def __init__(self, source: Any, *, ignore_start_date: bool = False) -> None:
         if type(source) not in (CronTrigger, IntervalTrigger):
@@ -69,11 +69,14 @@ class _Trigger(BaseTrigger):
         self.schedule.start = start
         if source.end_date:
             self.schedule.end = to_millis(source.end_date)
-        self.jitter = source.jitter or 0
+        self.schedule.jitter = round(1000 * (source.jitter or 0))
 
     def get_next_fire_time(self, previous_fire_time: datetime | None, now: datetime) -> datetime | None:
         tick = self.schedule.next_tick(to_millis(previous_fire_time or now))
-        return None if tick is None else to_datetime(tick)
+        return None if tick is None else to_datetime(self.schedule.start_time(tick))
+
+    def to_tick(self, fire_time: datetime) -> int | None:
+        return self.schedule.latest_tick(to_millis(fire_time), self.schedule.jitter)
 
     def __str__(self) -> str:
         return self.schedule.description
@@ -124,7 +127,7 @@ class _Executor(BaseExecutor):
             is_busy = pool is self._pool and len(self._running[pool]) == pool.size and self._runner.is_ready(job.id)
         if is_busy:
             raise MaxInstancesReachedError(job)
-        self._runner.submit(self.convert(job), *map(to_millis, run_times))
+        self._runner.submit(self.convert(job), *map(job.trigger.to_tick, run_times))
 
     submit_job = _do_submit_job  # the base class would also drop ticks while an earlier one waits for the lock
 
@@ -135,7 +138,6 @@ class _Executor(BaseExecutor):
             job.trigger.schedule,
             functools.partial(self._prepare, job, contextvars.copy_context()),
             self._select_pool(job),
-            jitter=job.trigger.jitter,
             coalesce=job.coalesce,
             max_delay=job.misfire_grace_time,
             on_missed=functools.partial(self._dispatch, events.EVENT_JOB_MISSED, job),
@@ -318,11 +320,16 @@ class _Scheduler(base.BaseScheduler):
         _check_options(options, None)
         return super().add_job(*args, **kwargs)
 
+    def _real_add_job(self, job: Any, *args: Any) -> None:
+        job.trigger.schedule.jitter_seed = job.id
+        super()._real_add_job(job, *args)
+
     def modify_job(self, job_id: str, jobstore: str | None = None, **changes: Any) -> Any:
         with self._jobstores_lock:
             job, _ = self._lookup_job(job_id, jobstore)
             if "trigger" in changes:
                 changes["trigger"] = trigger = self._create_trigger(changes["trigger"], {})
+                trigger.schedule.jitter_seed = job_id
                 if getattr(job, "next_run_time", None):  # it may not be a tick of the new trigger
                     changes.setdefault("next_run_time", trigger.get_next_fire_time(None, datetime.now(self.timezone)))
             _check_options(changes, changes.get("trigger", job.trigger))
@@ -331,7 +338,7 @@ class _Scheduler(base.BaseScheduler):
     def _process_jobs(self) -> float | None:
         for job in self.get_jobs() if self.state == base.STATE_RUNNING else ():
             if job.id not in self._seen_job_ids and (due := job.next_run_time):
-                until = min(current_time(), to_millis(due) - 1)
+                until = min(current_time(), job.trigger.to_tick(due) - 1)
                 self._runner.catch_up(self._lookup_executor("default").convert(job), until)
             self._seen_job_ids.add(job.id)
         if super()._process_jobs() is None:
@@ -348,10 +355,7 @@ def _check_options(options: dict[str, Any], trigger: _Trigger | None) -> None:
     if options.get("max_instances", 1) not in (1, undefined):
         raise InvalidRequestError("the ticks of a job run one at a time; remove max_instances")
     at = options.get("next_run_time")
-    if at is None or at is undefined:
-        return
-    millis = to_millis(at) if isinstance(at, datetime) and at.tzinfo else 0
-    if not trigger or trigger.schedule.next_tick(millis - 1) != millis or not millis:
+    if at not in (None, undefined) and not (trigger and isinstance(at, datetime) and at.tzinfo and trigger.to_tick(at)):
         raise InvalidRequestError("next_run_time would add a tick that only this replica has; remove it")
 
 

@@ -423,17 +423,46 @@ class APSchedulerTest(DifferentialCase):
             removed, paused, _ = (self.add(name, "cron", minute=1, jitter=1800) for name in ("removed", "paused", "on"))
             self.add("last tick", "cron", minute=1, jitter=1800, end_date=self.at(35))
             self.now = self.at(1)
-            self.scheduler._process_jobs()
-            if self.ours:
-                eventually(lambda: all(queue.was_delayed for queue in self.scheduler._runner.queues.values()))
+            self.step()
             removed.remove()
             paused.pause()
             self.now = self.at(40)
             self.step()
 
         self.patch("apscheduler.triggers.base.random", SimpleNamespace(uniform=max))
-        self.patch("sidelock._scheduling.runner.MAX_SLEEP", 0.01)
         self.assert_same(scenario, 2)
+
+    def test_run_that_ends_during_the_next_jitter_skips_no_tick(self):
+        def scenario():
+            finish = threading.Event()
+            self.start(job_defaults={"misfire_grace_time": None})
+            self.scheduler.add_job(lambda: (self.record(), finish.wait(TIMEOUT)), "cron", minute=1, jitter=1800, id="job")
+            self.step()
+            for minute in 40, 61:
+                self.now = self.at(minute)
+                self.scheduler._process_jobs()
+                eventually(lambda: self.log)
+            finish.set()
+            self.step()
+            self.now = self.at(100)
+            self.step()
+
+        self.patch("apscheduler.triggers.base.random", SimpleNamespace(uniform=max))
+        self.assert_same(scenario, 2)
+
+    def test_jitter_depends_only_on_the_job_and_is_shorter_than_the_period(self):
+        def scenario():
+            self.now = self.at(10)
+            self.start()
+            jobs = [self.add(name, "cron", minute=0, jitter=10**6, replace_existing=True) for name in "aab"]
+            first, again, other = (job.next_run_time for job in jobs)
+            if self.ours:
+                self.assertEqual(first, again)
+                self.assertTrue(self.at(60) < min(first, other) < max(first, other) < self.at(120))
+            jobs[1].pause().resume()
+            jobs[2].reschedule("cron", minute=5, jitter=60)
+
+        self.run_both(scenario)
 
     def occupy_only_worker(self, **defaults):
         """Starts a job that runs until the returned event is set, and makes another wait for its thread."""

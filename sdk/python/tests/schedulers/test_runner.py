@@ -167,11 +167,10 @@ class RunnerTest(support.TestCase):
         self.drain(runner)
         self.assertEqual(self.ran, [1, 3])
 
-    def test_job_that_waits_for_its_lock_or_jitter_frees_its_thread(self):
+    def test_job_that_waits_for_its_lock_frees_its_thread(self):
         runner, job = self.replica(), self.job()
         with self.client.lock(f"{self.name}/held"):
             runner.submit(dataclasses.replace(job, name="held"), HOUR)
-            runner.submit(dataclasses.replace(job, name="future", jitter=1), 10**7 * HOUR)
             runner.submit(job, 2 * HOUR)
             eventually(lambda: self.ran == [2])
 
@@ -258,13 +257,6 @@ class RunnerTest(support.TestCase):
         eventually(lambda: losses and not stopper.is_alive())
         self.assertEqual(losses[0].reason, "close_timeout")
         self.assertIsNone(self.client.try_lock(runner.lock_name("job")))
-
-    def test_jitter_is_repeatable_and_shorter_than_the_period(self):
-        def delays():
-            return [self.job(jitter=1e6).start_time(hour * HOUR) - hour * HOUR for hour in range(20)]
-
-        self.assertEqual(delays(), delays())
-        self.assertTrue(0 <= min(delays()) < max(delays()) < HOUR)
 
 
 class HistoryTest(unittest.TestCase):

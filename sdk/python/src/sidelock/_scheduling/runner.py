@@ -11,7 +11,6 @@ import atexit
 import contextlib
 import copy
 import functools
-import hashlib
 import multiprocessing.util
 import os
 import random
@@ -30,7 +29,7 @@ from .._sync import log
 from .._sync import now as monotonic_now
 from .history import History, Start
 from .pool import Pool
-from .schedules import Schedule, current_time, format_time, to_datetime
+from .schedules import Schedule, current_time, digest, format_time, to_datetime
 
 _MAX_ROUND_ATTEMPTS = 100  # the cluster's limit; History enforces max_attempts
 _MIN_BACKLOG_WARNING = 8  # ticks
@@ -71,24 +70,10 @@ class Job:
     # Provides the work before the lock is requested. An error on entry leaves the tick to any replica.
     prepare: Callable[[], contextlib.AbstractContextManager[Work]]
     pool: Pool
-    jitter: float = 0
     coalesce: bool = False
     max_delay: float | None = None
     on_missed: Callable[[datetime], object] | None = None
     is_enabled: Callable[[], bool] = lambda: True  # otherwise, delayed ticks are dropped
-
-    def start_time(self, due: int) -> int:
-        """Adds the jitter. It is the same on all replicas, or the shortest of their delays would apply."""
-        if not self.jitter:
-            return due
-        limit = round(1000 * self.jitter)
-        if following := self.schedule.next_tick(due):
-            limit = min(limit, following - due - 1)
-        return due + int(_digest(f"{self.name} {due}"), 16) % (limit + 1)
-
-
-def _digest(text: str) -> str:
-    return hashlib.sha256(text.encode()).hexdigest()[:8]
 
 
 @dataclass(eq=False)
@@ -274,8 +259,6 @@ class _JobQueue:
             return None
         if not tick.unused_tokens and self.was_delayed and not (self._runner.accepting and tick.job.is_enabled()):
             return None
-        if tick.job.jitter and (delay := tick.job.start_time(tick.due) - current_time()) > 0:
-            return min(delay / 1000, MAX_SLEEP)
         try:
             with tick.job.prepare() as work:
                 exit_code = yield from self._run_and_release(tick, self._acquire(tick), work)
@@ -324,8 +307,8 @@ class _JobQueue:
             max_hold=self._runner.max_hold,
             round=tick.round,
             max_attempts=_MAX_ROUND_ATTEMPTS,
-            next_run_in=(job.start_time(upcoming) - now) / 1000 if upcoming else None,
-            job=None if tick.has_conflict else f"py-{_digest(job.function_name)}",
+            next_run_in=(job.schedule.start_time(upcoming) - now) / 1000 if upcoming else None,
+            job=None if tick.has_conflict else f"py-{digest(job.function_name)}",
         )
 
     def _release(self, tick: _QueuedTick, grant: Grant, exit_code: int | None) -> None:
@@ -373,7 +356,7 @@ class _JobQueue:
 
     def _skip_if_late(self, tick: _QueuedTick) -> bool:
         job = tick.job
-        delay = (current_time() - job.start_time(tick.due)) / 1000
+        delay = (current_time() - job.schedule.start_time(tick.due)) / 1000
         if job.max_delay is None or delay <= job.max_delay:
             return False
         log.warning("job %s: skipping tick %s, which is %.1f s late", self.lock_name, tick.round, delay)

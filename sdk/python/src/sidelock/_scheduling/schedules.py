@@ -6,6 +6,7 @@ All times and durations are integer milliseconds, and times count from the Unix 
 from __future__ import annotations
 
 import abc
+import hashlib
 import math
 import time
 from collections.abc import Callable
@@ -38,6 +39,10 @@ def format_time(millis: int) -> str:
     return to_datetime(millis).replace(tzinfo=None).isoformat(timespec=precision)
 
 
+def digest(text: str) -> str:
+    return hashlib.sha256(text.encode()).hexdigest()[:8]
+
+
 def _bisect(low: int, high: int, condition: Callable[[int], bool]) -> int:
     """Returns the first time in (low, high] that meets a condition, which must hold from then until high."""
     while high - low > 1:
@@ -55,6 +60,8 @@ class Schedule(abc.ABC):
     description: str
     start = 0
     end = math.inf
+    jitter = 0
+    jitter_seed = ""
 
     @abc.abstractmethod
     def _next_match(self, after: int) -> int | None:
@@ -65,14 +72,21 @@ class Schedule(abc.ABC):
         tick = self._next_match(max(after, self.start - 1))
         return tick if tick is not None and tick <= self.end else None
 
-    def latest_tick(self, at: int) -> int | None:
-        """Returns the last tick that is not later than the given time, if any."""
+    def latest_tick(self, at: int, within: int = _MAX_LOOKBACK) -> int | None:
+        """Returns the last tick from at - within to at, inclusive, if any."""
 
         def none_follows(after: int) -> bool:
             tick = self.next_tick(after)
             return tick is None or tick > at
 
-        return None if none_follows(at - _MAX_LOOKBACK) else _bisect(at - _MAX_LOOKBACK, at, none_follows)
+        return None if none_follows(at - within - 1) else _bisect(at - within - 1, at, none_follows)
+
+    def start_time(self, tick: int) -> int:
+        """Adds the jitter. It is the same on all replicas, or the shortest of their delays would apply."""
+        limit = self.jitter
+        if limit and (following := self.next_tick(tick)):
+            limit = min(limit, following - tick - 1)
+        return tick + int(digest(f"{self.jitter_seed} {tick}"), 16) % (limit + 1)
 
     def tick_id(self, tick: int) -> int:
         """Returns the time that identifies a tick across replicas."""
