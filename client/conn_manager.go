@@ -9,6 +9,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/sidelock/sidelock/api"
 )
 
 const (
@@ -207,6 +209,7 @@ func (cm *connManager) scheduleReconnect(p *pipeline, err error) {
 	cm.client.balancer.rotateAddrs(p.balancerAddrs)
 	cm.lastPipelineErr = err
 	limit := forever
+	responded := p.hasResponded || errorCode(err) == api.CodeCertificateExpired // other rejections may be due to a restart
 	reported := cm.activePipeline != nil
 	for h := range cm.holds {
 		if cm.activePipeline == nil && (h.phase == phaseWaiting || !reported && h.phase == phaseHeld) {
@@ -215,7 +218,7 @@ func (cm *connManager) scheduleReconnect(p *pipeline, err error) {
 				cm.client.reportRetry(holdErr)
 			}
 		}
-		limit = min(limit, h.maxRetryDelay(p.hasResponded))
+		limit = min(limit, h.maxRetryDelay(responded))
 	}
 	if cm.consecutiveFailures++; p.hasResponded && cm.client.now().since(p.openedAt) >= minStablePipelineAge {
 		cm.consecutiveFailures = 0

@@ -172,7 +172,8 @@ class Session {
     this.#connectFailures = wasStable ? 0 : this.#connectFailures + 1;
     let delay = wasStable ? 0 : backoff(this.#connectFailures);
     // While something is at stake, retry often enough to resume it as soon as a restarted sidecar is back.
-    const isRestarting = !this.transport.isRemote && problem.status !== 401 && problem.status !== 403;
+    const isDenied = problem.status === 401 || problem.status === 403 || problem.code === "certificate_expired";
+    const isRestarting = !this.transport.isRemote && !isDenied;
     const urgentDelay = isRestarting ? LOCAL_RECONNECT_INTERVAL_MS : REMOTE_RECONNECT_INTERVAL_MS;
     if (!this.active) this.connectProblem = problem;
     for (const hold of this.holds) {

@@ -355,18 +355,20 @@ class Manager:
             try:
                 pipeline = Pipeline(self.endpoint, skip_lookup)
             except (OSError, ValueError) as error:
-                self.post(functools.partial(self._schedule_reconnect, str(error)))
+                self.post(functools.partial(self._schedule_reconnect, error))
             else:
                 self.post(functools.partial(self._add_candidate, pipeline))
 
         try:
             new_thread("sidelock-dial", dial).start()
         except RuntimeError as error:
-            self._schedule_reconnect(str(error))
+            self._schedule_reconnect(error)
 
-    def _schedule_reconnect(self, cause: str) -> None:
-        self.connect_error = cause
-        urgent = not self.endpoint.is_remote and any(hold.phase is Phase.HELD for hold in self.holds)
+    def _schedule_reconnect(self, cause: Exception) -> None:
+        self.connect_error = str(cause)
+        expired = isinstance(cause, RejectedError) and cause.problem.get("code") == "certificate_expired"
+        may_be_restarting = not self.endpoint.is_remote and not expired
+        urgent = may_be_restarting and any(hold.phase is Phase.HELD for hold in self.holds)
         backoff = min(0.05 if urgent else 0.25, 0.02 * self._connect_failures)
         self._connect_at = now() + backoff * random.uniform(0.5, 1)
 
@@ -402,7 +404,7 @@ class Manager:
             self.active, self.connect_error = None, str(error)
         elif pipeline is self._candidate:
             self._candidate = None
-            self._schedule_reconnect(str(error))
+            self._schedule_reconnect(error)
         if isinstance(error, RejectedError) and not is_retryable(error.problem) and not self.active:
             for hold in list(self.holds):
                 hold.reject(error.problem)

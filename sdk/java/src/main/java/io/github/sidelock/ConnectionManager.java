@@ -361,7 +361,8 @@ final class ConnectionManager {
         lastFailure = cause;
         long now = BootClock.now();
         failures = now - pipeline.respondedAt > SECOND ? 0 : failures + 1;
-        long maxBackoff = holds.stream().anyMatch(Hold::isHeld) && !endpoint.hasAlternatives() ? 20 : 200;
+        boolean mayBeRestarting = problem == null || !problem.string("code").equals("certificate_expired");
+        long maxBackoff = mayBeRestarting && holds.stream().anyMatch(Hold::isHeld) && !endpoint.hasAlternatives() ? 20 : 200;
         reconnectAt = now + Math.min(maxBackoff, 10L * failures) * MILLISECOND;
         if (problem != null && !problem.isTransient() && active == null) {
             new ArrayList<>(holds).forEach(hold -> hold.handleRejection(problem));
