@@ -36,7 +36,8 @@ final class Endpoint {
         this.apiKeyFile = apiKeyFile;
         try {
             readApiKey();
-            this.tls = tls == null && isHttps ? new TlsConfig(SSLContext.getDefault()) : tls;
+            this.tls = tls == null && isHttps
+                ? new TlsConfig(SSLContext.getDefault(), TrustedCertificates.ofJvm()) : tls;
         } catch (IOException | GeneralSecurityException e) {
             throw new InvalidRequestException("invalid_config", "failed to load the API key or trust store: " + e, e);
         }

@@ -385,7 +385,7 @@ public class SidelockClient implements AutoCloseable {
         /** Returns null if nothing is configured. */
         private TlsConfig tlsConfig() {
             if (sslContext != null) {
-                return new TlsConfig(sslContext);
+                return new TlsConfig(sslContext, new TrustedCertificates(List.of())); // it does not reveal its CAs
             }
             boolean hasFiles = caFile != null || clientCertFile != null || clientKeyFile != null;
             return hasFiles ? new TlsConfig(caFile, clientCertFile, clientKeyFile) : null;

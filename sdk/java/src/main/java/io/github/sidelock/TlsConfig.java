@@ -6,28 +6,30 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.security.GeneralSecurityException;
 import java.security.KeyStore;
+import java.util.List;
 import javax.net.ssl.KeyManager;
 import javax.net.ssl.KeyManagerFactory;
 import javax.net.ssl.SSLContext;
-import javax.net.ssl.SSLSocketFactory;
 import javax.net.ssl.TrustManager;
-import javax.net.ssl.TrustManagerFactory;
 
 /** The CA certificates and the client certificate. It is safe for concurrent use. */
 final class TlsConfig {
     /** The content of the files. That of a file that is not set is null. */
     private record Content(String ca, String cert, String key) {}
 
+    /** The configuration for one connection. */
+    record Snapshot(SSLContext context, TrustedCertificates trusted) {}
+
     private final Path caFile;
     private final Path certFile;
     private final Path keyFile;
 
-    private SSLContext context;
-    private Content loaded = new Content(null, null, null); // from which the context was built
+    private Snapshot snapshot;
+    private Content loaded = new Content(null, null, null); // from which the snapshot was built
     private boolean failing;
 
-    TlsConfig(SSLContext context) {
-        this.context = context;
+    TlsConfig(SSLContext context, TrustedCertificates trusted) {
+        snapshot = new Snapshot(context, trusted);
         caFile = null;
         certFile = null;
         keyFile = null;
@@ -50,7 +52,7 @@ final class TlsConfig {
     }
 
     /** Reads the files. If they cannot be loaded, as in the middle of a renewal, it uses their previous content. */
-    synchronized SSLSocketFactory socketFactory() {
+    synchronized Snapshot reload() {
         try {
             load();
             failing = false;
@@ -61,7 +63,7 @@ final class TlsConfig {
             }
             failing = true;
         }
-        return context.getSocketFactory();
+        return snapshot;
     }
 
     /** Replaces the context if a file has changed. That also discards the sessions that it could resume. */
@@ -71,37 +73,24 @@ final class TlsConfig {
             return;
         }
         var keyManagers = certFile == null ? null : newKeyManagers(content.cert(), content.key());
-        var trustManagers = caFile == null ? null : newTrustManagers(content.ca()); // null selects the JVM's CAs
+        var trusted = caFile == null ? TrustedCertificates.ofJvm()
+            : new TrustedCertificates(List.of(Pem.parseCertificates(content.ca())));
+        var trustManagers = caFile == null ? null : new TrustManager[] {trusted.newTrustManager()};
         var created = SSLContext.getInstance("TLS");
         created.init(keyManagers, trustManagers, null);
-        context = created;
+        snapshot = new Snapshot(created, trusted);
         loaded = content;
     }
 
     private static KeyManager[] newKeyManagers(String cert, String key) throws IOException, GeneralSecurityException {
         var chain = Pem.parseCertificates(cert);
         var password = "unused".toCharArray(); // the store exists only in memory
-        var store = newKeyStore();
+        var store = KeyStore.getInstance(KeyStore.getDefaultType());
+        store.load(null, null);
         store.setKeyEntry("client", Pem.parsePrivateKey(key, chain[0].getPublicKey()), password, chain);
         var managers = KeyManagerFactory.getInstance(KeyManagerFactory.getDefaultAlgorithm());
         managers.init(store, password);
         return managers.getKeyManagers();
-    }
-
-    private static TrustManager[] newTrustManagers(String ca) throws IOException, GeneralSecurityException {
-        var trusted = newKeyStore();
-        for (var certificate : Pem.parseCertificates(ca)) {
-            trusted.setCertificateEntry("ca" + trusted.size(), certificate);
-        }
-        var managers = TrustManagerFactory.getInstance(TrustManagerFactory.getDefaultAlgorithm());
-        managers.init(trusted);
-        return managers.getTrustManagers();
-    }
-
-    private static KeyStore newKeyStore() throws IOException, GeneralSecurityException {
-        var store = KeyStore.getInstance(KeyStore.getDefaultType());
-        store.load(null, null);
-        return store;
     }
 
     private static String read(Path file) throws IOException {
