@@ -27,6 +27,7 @@ func WithAPIKey(key string) Option {
 // surrounding white space. The file is reread for every HTTP request, so the key can be rotated while the program is
 // running. Locks acquired with the old key remain held under the new one.
 func WithAPIKeyFile(path string) Option {
+	path = absolutePath(path)
 	return func(c *Client) {
 		c.apiKey = func() (string, error) { return readAPIKey(path) }
 		_, err := c.apiKey()

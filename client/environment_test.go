@@ -79,3 +79,21 @@ func TestNew_RelativeCAFile_IgnoresLaterWorkingDirectory(t *testing.T) {
 		t.Errorf("got %v, want an untrusted certificate", err)
 	}
 }
+
+func TestNew_RelativeAPIKeyFile_IgnoresLaterWorkingDirectory(t *testing.T) {
+	s := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	defer s.Close()
+	t.Chdir(t.TempDir())
+	if err := os.WriteFile("key", []byte("secret"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	c, err := New(s.URL, WithAPIKeyFile("key"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	t.Chdir(t.TempDir())
+	if err := c.Do(t.Context(), http.MethodGet, "/", nil, io.Discard); err != nil {
+		t.Error(err)
+	}
+}
