@@ -64,6 +64,7 @@ func (f *clientFlags) serverURL() string {
 func (f *clientFlags) newClient(inv *invocation, options ...client.Option) (*client.Client, error) {
 	inv.serverURL = f.serverURL()
 	switch key := inv.env[apiKeyEnvVar]; {
+	case f.certificateOverridesKey(inv):
 	case f.APIKeyFile != "" && key != "" && inv.flagOrigins["api-key-file"] != "":
 		return nil, inv.flagError("api-key-file", "%s is set too: unset one of them", apiKeyEnvVar)
 	case f.APIKeyFile != "":
@@ -90,6 +91,12 @@ func (f *clientFlags) newClient(inv *invocation, options ...client.Option) (*cli
 		inv.flushWarnings()
 	}
 	return cl, nil
+}
+
+// certificateOverridesKey reports whether an API key in the environment must be left out, because the command line selects
+// a client certificate. A sidecar ignores the certificate of a request that has a key.
+func (f *clientFlags) certificateOverridesKey(inv *invocation) bool {
+	return f.APIClientCert != "" && inv.isFlagOnCommandLine("api-client-cert") && !inv.isFlagOnCommandLine("api-key-file")
 }
 
 // hasAPIKey reports whether an API key was given.

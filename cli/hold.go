@@ -495,6 +495,9 @@ func (h *holdRunner) childEnv(token uint64) (list []string) {
 	delete(env, lockEnvVar)
 	delete(env, electionEnvVar)
 	delete(env, apiKeyEnvVar) // a command that needs the key can read --api-key-file
+	if h.clientFlags.certificateOverridesKey(h.invocation) {
+		delete(env, envName("api-key-file"))
+	}
 	nameVar := lockEnvVar
 	if h.kind == client.KindElection {
 		nameVar = electionEnvVar

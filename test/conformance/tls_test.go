@@ -228,3 +228,17 @@ func TestClient_ExplicitCertificate_IgnoresKeyVariables(t *testing.T) {
 		"SIDELOCK_API_KEY=unknown", "SIDELOCK_API_KEY_FILE="+testca.WriteFile(t, []byte("unknown")))
 	wantLeaderResult(programs, "read", "leader")
 }
+
+func TestCLI_CertificateFlag_IgnoresKeyVariables(t *testing.T) {
+	t.Parallel()
+	n := startTLSNode(t)
+	files := n.ca.IssueClientCert(t, "app").WriteFiles(t)
+	for _, key := range []string{"SIDELOCK_API_KEY=unknown", "SIDELOCK_API_KEY_FILE=" + testca.WriteFile(t, []byte("unknown"))} {
+		cmd := exec.Command(testcluster.Binary(), "run", "job", "--server", n.API, "--api-client-cert", files.Cert,
+			"--api-client-key", files.Key, "--", testcluster.Binary(), "run", "nested", "--", "true")
+		cmd.Env = append(os.Environ(), n.caEnv, key)
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Errorf("%s: %v\n%s", key, err, out)
+		}
+	}
+}
