@@ -199,6 +199,7 @@ func (inv *invocation) describeError(err error) string {
 func (inv *invocation) adviceForError(err error) string {
 	apiErr, responded := errors.AsType[*client.Error](err)
 	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
+	invalid, isInvalid := errors.AsType[x509.CertificateInvalidError](err)
 	unavailable := errors.Is(err, client.ErrUnavailable)
 	switch {
 	case errorCode(err) == api.CodeUnauthenticated && inv.isFlagSet("api-client-cert"):
@@ -208,7 +209,7 @@ func (inv *invocation) adviceForError(err error) string {
 			apiKeyEnvVar
 	case errors.Is(err, http.ErrSchemeMismatch), errorCode(err) == api.CodeCertificateExpired:
 		return ""
-	case untrusted && unavailable: // it is outside its validity period
+	case isInvalid && invalid.Reason == x509.Expired:
 		return "renew the sidecar's --api-tls-cert, or check the clocks"
 	case errors.Is(err, client.ErrUnexpectedResponse):
 		return "check --server, which is " + inv.serverURL

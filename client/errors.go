@@ -38,8 +38,8 @@ var (
 	// ErrStaleToken indicates that the fencing token does not belong to a current holder.
 	ErrStaleToken = errors.New("stale token")
 	// ErrUnavailable indicates that no sidecar could serve the request before the client stopped retrying: none
-	// responded, the status was 502, 503 or 504, or a certificate was outside its validity period. The same request may
-	// succeed later.
+	// responded, the status was 502, 503 or 504, or a certificate was outside its validity period or no longer trusted.
+	// The same request may succeed later.
 	ErrUnavailable = errors.New("unavailable")
 	// ErrOutcomeUnknown indicates that the request may have taken effect. Either a sidecar reported an unknown outcome,
 	// or no response arrived before the connection broke or the context was done. If the request created a lease, that

@@ -25,7 +25,7 @@ import (
 // All TLS files are read again for each new connection, so they can be replaced while locks are held. [New] fails if
 // they cannot be loaded. If that happens later, as in the middle of a renewal, the client logs a warning and uses their
 // previous content. A certificate of either side that has expired or is not yet valid causes [ErrUnavailable], which
-// the client retries like any outage.
+// the client retries like any outage. So does an untrusted sidecar, once the client has connected successfully.
 func WithCAFile(path string) Option {
 	return func(c *Client) {
 		c.tlsFiles = cmp.Or(c.tlsFiles, new(tlsFiles))
@@ -74,7 +74,8 @@ type tlsFiles struct {
 	readCA            func() ([]byte, error) // nil selects the system roots
 	certFile, keyFile string                 // empty if there is no client certificate
 
-	config atomic.Pointer[tls.Config] // from the latest successful load
+	config   atomic.Pointer[tls.Config] // from the latest successful load
+	verified atomic.Bool                // a handshake has succeeded
 
 	mu      sync.Mutex
 	content tlsContent // from which config was built
@@ -173,7 +174,17 @@ func (c *Client) dialTLS(ctx context.Context, network, address string) (net.Conn
 	conn := tls.Client(socket, config)
 	if err := conn.HandshakeContext(ctx); err != nil {
 		socket.Close()
+		if c.tlsFiles.verified.Load() && errors.As(err, new(*tls.CertificateVerificationError)) {
+			err = trustLostError{err}
+		}
 		return nil, cmp.Or(context.Cause(ctx), err)
 	}
+	c.tlsFiles.verified.Store(true)
 	return conn, nil
 }
+
+// trustLostError reports an untrusted certificate at an address that had a trusted one. It is retryable, because the
+// likely cause is a CA rotation rather than a wrong configuration.
+type trustLostError struct{ error }
+
+func (e trustLostError) Unwrap() []error { return []error{e.error, ErrUnavailable} }
