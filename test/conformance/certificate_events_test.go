@@ -9,6 +9,7 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -197,11 +198,7 @@ func TestClient_CAFileChanges_TrustsLatestCompleteContent(t *testing.T) {
 	}
 	for _, p := range programs {
 		p.awaitLog("failed to reload the TLS files")
-		if p.name == "go" { // does not retry an untrusted sidecar
-			p.await("removed", "error")
-		} else {
-			p.await("removed", "unavailable")
-		}
+		p.await("removed", "unavailable")
 	}
 }
 
@@ -222,6 +219,91 @@ func TestClient_SelfSignedCertificateExpired_IsUnavailable(t *testing.T) {
 	wantValidityError(programs, "read")
 }
 
+func TestClient_RootCAOutsideValidity_IsUnavailable(t *testing.T) {
+	t.Parallel()
+	for name, expiresIn := range map[string]time.Duration{"expired": -time.Minute, "not yet valid": 48 * time.Hour} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			ca, other := testca.New(t), testca.New(t)
+			n := testcluster.NewUnstarted(t, 1).Nodes[0]
+			startServerOnlyTLSNode(t, n, issueNodeCert(t, ca, n))
+			invalidate := testca.ExpiresAt(time.Now().Add(expiresIn))
+			invalid := ca.Reissue(t, invalidate)
+			file := testca.WriteFile(t, invalid)
+			programs := startAll(t, n.API, "SIDELOCK_API_CA="+file)
+			wantValidityError(programs, "alone")
+			replaceFile(t, file, string(invalid)+string(other.PEM()))
+			wantValidityError(programs, "other-is-valid")
+
+			replaceFile(t, file, string(invalid)+string(ca.PEM()))
+			wantLeaderResult(programs, "reissued", "leader")
+			replaceFile(t, file, string(other.Reissue(t, invalidate))+string(ca.PEM()))
+			wantLeaderResult(programs, "other-is-invalid", "leader")
+		})
+	}
+}
+
+// A node may get its new certificate before a client has loaded the new CA.
+func TestClient_NewCAArrivesLate_StandbyKeepsWaiting(t *testing.T) {
+	t.Parallel()
+	n := startTLSNode(t)
+	files := n.ca.IssueClientCert(t, "app").WriteFiles(t)
+	leaderships := []*client.Leadership{n.lead("standby")}
+	cli := n.startCLI(t, files, "elect", "standby", longTTL)
+	n.awaitElection("standby", "competitor", 1)
+	programs := n.startWithCertificate(t, files)
+	for _, p := range programs {
+		leaderships = append(leaderships, n.lead(p.name))
+		p.send("lead", "standby", p.name, longTTL)
+		n.awaitElection(p.name, "competitor", 1)
+	}
+
+	next := testca.New(t)
+	replacePair(t, n.serverFiles, issueNodeCert(t, next, n.Node))
+	n.Kill()
+	n.Start()
+	cli.awaitLog("not trusted", "--api-ca", "trying again")
+	wantLeaderResult(programs, "read", "unavailable")
+
+	replaceFile(t, n.caFile, string(next.PEM()))
+	for _, l := range leaderships {
+		if err := l.Release(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, p := range append(programs, cli) {
+		p.await("standby", "acquired")
+	}
+}
+
+func TestClient_CertificateExpired_HolderBacksOff(t *testing.T) {
+	t.Parallel()
+	n := startTLSNode(t)
+	host, _, _ := net.SplitHostPort(n.API)
+	for _, l := range languages(t) {
+		t.Run(l.name, func(t *testing.T) {
+			t.Parallel()
+			files := n.ca.IssueClientCert(t, "app").WriteFiles(t)
+			first := startProxy(t, "tcp", host+":0", n.API)
+			p := start(t, l, append(certificateEnv(files), n.caEnv, "SIDELOCK_SERVER="+first.addr))
+			p.acquire("holder", p.lockName("a"), longTTL)
+
+			replacePair(t, files, n.ca.IssueClientCert(t, "app", testca.ExpiresAt(time.Now().Add(-time.Minute))))
+			began := time.Now()
+			first.kill()
+			second := startProxy(t, "tcp", first.addr, n.API)
+			<-time.After(6 * time.Second)
+			const burst, perSecond = 15, 8 // a slow machine only makes fewer attempts
+			if got, limit := second.total.Load(), burst+int64(perSecond*time.Since(began).Seconds()); got > limit {
+				t.Errorf("got %d connections, want at most %d", got, limit)
+			}
+
+			replacePair(t, files, n.ca.IssueClientCert(t, "app"))
+			p.finish("holder")
+		})
+	}
+}
+
 // wantValidityError has each program read an election. Like [wantLeaderResult], it repeats a read that timed out.
 func wantValidityError(programs []*program, task string) {
 	wantLeaderResult(programs, task, "unavailable")
@@ -234,30 +316,31 @@ func wantValidityError(programs []*program, task string) {
 }
 
 // A JVM cannot change its working directory, and package client has the test for Go.
-func TestClient_WorkingDirectoryChanges_KeepsCAFile(t *testing.T) {
+func TestClient_WorkingDirectoryChanges_KeepsFiles(t *testing.T) {
 	t.Parallel()
 	n := startTLSNode(t)
 	first, second := t.TempDir(), t.TempDir()
 	replaceFile(t, filepath.Join(first, "ca.pem"), string(n.ca.PEM()))
 	replaceFile(t, filepath.Join(second, "ca.pem"), string(testca.New(t).PEM()))
+	replaceFile(t, filepath.Join(first, "key"), tlsNodeAPIKey)
 	for _, l := range []language{
 		{"python", []string{testenv.Python(), "-c", `
 import os, sys, sidelock
 os.chdir(sys.argv[1])
-client = sidelock.Client(ca_file="ca.pem", unavailable_timeout=60)
+client = sidelock.Client(ca_file="ca.pem", api_key_file="key", unavailable_timeout=60)
 os.chdir(sys.argv[2])
 print("read leader", client.leader("any"))`, first, second}},
 		{"javascript", []string{"node", "-e", `
 const { Client } = require("../../sdk/javascript");
 process.chdir(process.argv[1]);
-const client = new Client({ caFile: "ca.pem", retryTimeout: "60s" });
+const client = new Client({ caFile: "ca.pem", apiKeyFile: "key", retryTimeout: "60s" });
 process.chdir(process.argv[2]);
 client.getLeader("any").then((leader) => console.log("read leader", leader));`, first, second}},
 	} {
 		t.Run(l.name, func(t *testing.T) {
 			t.Parallel()
 			requireLanguage(t, l.name, l.command[0])
-			env := []string{"PYTHONPATH=../../sdk/python/src", "SIDELOCK_SERVER=" + n.API, "SIDELOCK_API_KEY=" + tlsNodeAPIKey}
+			env := []string{"PYTHONPATH=../../sdk/python/src", "SIDELOCK_SERVER=" + n.API}
 			start(t, l, env).await("read", "leader")
 		})
 	}

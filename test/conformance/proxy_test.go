@@ -14,9 +14,10 @@ import (
 
 // proxy forwards connections and counts them.
 type proxy struct {
-	addr string
-	open atomic.Int64 // connections that are currently open
-	kill func()       // stops listening and closes all connections
+	addr  string
+	open  atomic.Int64 // connections that are currently open
+	total atomic.Int64 // connections that were ever opened
+	kill  func()       // stops listening and closes all connections
 }
 
 // startProxy listens on from and forwards connections to the address to, until it is killed or the test finishes. The
@@ -48,6 +49,7 @@ func startProxy(t *testing.T, network, from, to string, taps ...io.Writer) *prox
 			}
 			context.AfterFunc(ctx, func() { _ = upstream.Close() })
 			p.open.Add(1)
+			p.total.Add(1)
 			go func() {
 				defer p.open.Add(-1)
 				_, _ = io.Copy(upstream, io.TeeReader(c, tap))

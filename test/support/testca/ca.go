@@ -48,6 +48,19 @@ func New(t testing.TB) *CA {
 // PEM returns the CA's certificate in PEM format.
 func (ca *CA) PEM() []byte { return encodePEM("CERTIFICATE", ca.cert.Raw) }
 
+// Reissue returns another certificate for the name and key of a root CA, in PEM format.
+func (ca *CA) Reissue(t testing.TB, modify func(*x509.Certificate)) []byte {
+	t.Helper()
+	template := *ca.cert
+	template.SerialNumber = newSerialNumber(t)
+	modify(&template)
+	raw, err := x509.CreateCertificate(rand.Reader, &template, &template, ca.key.Public(), ca.key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return encodePEM("CERTIFICATE", raw)
+}
+
 // Pool returns a pool that contains only the CA's certificate.
 func (ca *CA) Pool() *x509.CertPool {
 	pool := x509.NewCertPool()
