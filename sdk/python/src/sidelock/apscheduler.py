@@ -293,7 +293,7 @@ class _Scheduler(base.BaseScheduler):
 
     def _create_trigger(self, trigger: Any, trigger_args: dict[str, Any]) -> _Trigger:
         if isinstance(trigger, _Trigger):
-            return trigger
+            return copy.deepcopy(trigger)  # each job has its own jitter_seed
         has_default_start = trigger == "interval" and not trigger_args.get("start_date")  # from this replica's clock
         return _Trigger(super()._create_trigger(trigger, trigger_args), ignore_start_date=has_default_start)
 
@@ -327,12 +327,15 @@ class _Scheduler(base.BaseScheduler):
     def modify_job(self, job_id: str, jobstore: str | None = None, **changes: Any) -> Any:
         with self._jobstores_lock:
             job, _ = self._lookup_job(job_id, jobstore)
+            trigger = job.trigger
             if "trigger" in changes:
                 changes["trigger"] = trigger = self._create_trigger(changes["trigger"], {})
                 trigger.schedule.jitter_seed = job_id
                 if getattr(job, "next_run_time", None):  # it may not be a tick of the new trigger
                     changes.setdefault("next_run_time", trigger.get_next_fire_time(None, datetime.now(self.timezone)))
-            _check_options(changes, changes.get("trigger", job.trigger))
+            _check_options(changes, trigger)
+            if at := changes.get("next_run_time"):  # reschedule_job computes it before the jitter is seeded
+                changes["next_run_time"] = to_datetime(trigger.schedule.start_time(trigger.to_tick(at)))
             return super().modify_job(job_id, jobstore, **changes)
 
     def _process_jobs(self) -> float | None:

@@ -464,6 +464,25 @@ class APSchedulerTest(DifferentialCase):
 
         self.run_both(scenario)
 
+    def test_jitter_does_not_count_as_lateness(self):
+        def scenario():
+            self.start(job_defaults={"misfire_grace_time": 90})
+            for name in "abcd":
+                self.add(f"moved {name}", "cron", minute=50).reschedule("cron", minute=1, jitter=1800)
+                self.add(f"copy {name}", self.add(name, "cron", minute=1, jitter=1800).trigger)
+            self.run_until(40)
+            self.log = [name for _, name in self.log]
+
+        self.assert_same(scenario, 12)
+
+    def test_jitter_ends_at_the_end_date(self):
+        def scenario():
+            self.start()
+            self.add("job", "cron", minute=1, jitter=1800, end_date=self.at(1))
+            self.run_until(2)
+
+        self.assert_same(scenario, 1)
+
     def occupy_only_worker(self, **defaults):
         """Starts a job that runs until the returned event is set, and makes another wait for its thread."""
         finish = threading.Event()

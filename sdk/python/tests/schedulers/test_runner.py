@@ -126,6 +126,17 @@ class RunnerTest(support.TestCase):
         restart(9)
         self.assertEqual(self.ran, [2, 5, 1000, 6, 9])
 
+    def test_replica_that_starts_during_the_jitter_waits_for_it(self):
+        self.run_ticks([1])
+        runner, schedule = self.replica(), IntervalSchedule(timedelta(hours=1))
+        schedule.jitter = HOUR
+        with mock.patch("sidelock._scheduling.runner.current_time", return_value=2 * HOUR):
+            runner.catch_up(self.job(schedule), 2 * HOUR)
+            eventually(lambda: 2 in self.ran or runner.queues["job"].was_delayed)
+            self.assertEqual(self.ran, [1])
+        self.drain(runner)
+        self.assertEqual(self.ran, [1, 2])
+
     def start_slow_tick(self, **options):
         finish = threading.Event()
         self.work = lambda: finish.wait(TIMEOUT)

@@ -259,6 +259,8 @@ class _JobQueue:
             return None
         if not tick.unused_tokens and self.was_delayed and not (self._runner.accepting and tick.job.is_enabled()):
             return None
+        if tick.job.schedule.jitter and (early := tick.job.schedule.start_time(tick.due) - current_time()) > 0:
+            return min(early / 1000, _RETRY_INTERVAL)  # this replica started during the tick's jitter
         try:
             with tick.job.prepare() as work:
                 exit_code = yield from self._run_and_release(tick, self._acquire(tick), work)

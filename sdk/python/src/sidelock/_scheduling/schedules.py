@@ -83,7 +83,7 @@ class Schedule(abc.ABC):
 
     def start_time(self, tick: int) -> int:
         """Adds the jitter. It is the same on all replicas, or the shortest of their delays would apply."""
-        limit = self.jitter
+        limit = int(min(self.jitter, self.end - tick))
         if limit and (following := self.next_tick(tick)):
             limit = min(limit, following - tick - 1)
         return tick + int(digest(f"{self.jitter_seed} {tick}"), 16) % (limit + 1)
