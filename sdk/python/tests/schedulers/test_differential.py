@@ -510,6 +510,24 @@ class APSchedulerTest(DifferentialCase):
             with self.subTest(coalesce=coalesce):
                 self.assert_same(scenario, 6)
 
+    def test_tick_is_kept_while_an_earlier_one_waits_for_the_sidecar(self):
+        def lock(*args, lock=self.client.lock, **options):
+            available.wait(TIMEOUT)
+            return lock(*args, **options)
+
+        self.ours, self.log, available = True, [], threading.Event()
+        self.now = self.midnight = datetime.fromisoformat(f"{ORDINARY_DAY}T00:00:00.001+00:00")
+        self.start()
+        self.add("job", "cron", minute=30, coalesce=False)
+        self.step()
+        with mock.patch.object(self.client, "lock", lock):
+            for minute in 30, 90:
+                self.now = self.at(minute)
+                self.scheduler._process_jobs()
+            available.set()
+            self.step()
+        self.assertEqual(len(self.log), 2)
+
     def test_job_is_added_while_all_workers_are_busy(self):
         def scenario():
             finish = self.occupy_only_worker()
