@@ -82,7 +82,11 @@ func TestDisk_WriteFails_NodeExitsAndClusterContinues(t *testing.T) {
 			held := leader.Post("/v1/locks/kept", "ttl", "10m", "owner", "holder").Want(t, 201).Body
 			victim.InjectSyscallFaults(f.rule)
 			stop := keepWriting(g.NodesExcept(victim)[0])
-			wantFailStop(t, victim, "/log", "could not be written", f.words)
+			words := []string{"could not be written", f.words}
+			if !f.leader { // without a stable leader, an election can make a term or a vote the first write to fail
+				words = append(words, "/log")
+			}
+			wantFailStop(t, victim, words...)
 			other := g.NodesExcept(victim)[1]
 			g.Leader()
 			if !f.leader { // a failed Raft leader may not know which node to notify
