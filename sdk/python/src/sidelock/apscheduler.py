@@ -64,16 +64,17 @@ class _Trigger(BaseTrigger):
             raise InvalidRequestError(
                 f"replicas could disagree about when a {type(source).__name__} fires; use a cron or interval trigger"
             )
-        start = to_millis(source.start_date) if source.start_date and not ignore_start_date else 0
-        self.schedule = _from_cron(source) if type(source) is CronTrigger else IntervalSchedule(source.interval, start)
-        self.schedule.start = start
+        self.schedule = _from_cron(source) if type(source) is CronTrigger else IntervalSchedule(source.interval)
+        self.schedule.start = to_millis(source.start_date) if source.start_date and not ignore_start_date else 0
         if source.end_date:
             self.schedule.end = to_millis(source.end_date)
         self.schedule.jitter = round(1000 * (source.jitter or 0))
 
-    def get_next_fire_time(self, previous_fire_time: datetime | None, now: datetime) -> datetime | None:
-        tick = self.schedule.next_tick(to_millis(previous_fire_time or now))
-        return None if tick is None else to_datetime(self.schedule.start_time(tick))
+    def get_next_fire_time(self, previous_fire_time: datetime | None, now: datetime) -> Any:
+        if not (tick := self.schedule.next_tick(to_millis(previous_fire_time or now))):
+            return None
+        following = self.schedule.next_tick(tick) or self.schedule.end + 1  # to_tick needs a time before this one
+        return self._apply_jitter(to_datetime(tick), min(self.schedule.jitter, following - tick - 1) / 1000, now)
 
     def to_tick(self, fire_time: datetime) -> int | None:
         return self.schedule.latest_tick(to_millis(fire_time), self.schedule.jitter)
@@ -119,33 +120,31 @@ class _Executor(BaseExecutor):
         self._runner.stop(wait=False, run_ready=not self._loop)
 
     def _do_submit_job(self, job: Any, run_times: list[datetime]) -> None:
-        pool = self._select_pool(job)
-        started_at = self._running[pool].get(job.id)
-        if started_at:  # a tick that was due earlier may have been skipped by the previous holder of the lock
-            is_busy = started_at <= to_millis(run_times[0])
+        pool = self._coroutine_pool if self._loop and iscoroutinefunction_partial(job.func) else self._pool
+        if started_at := self._running[pool].get(job.id):
+            is_busy = started_at <= to_millis(run_times[0])  # the previous holder may have skipped an earlier tick
         else:
             is_busy = pool is self._pool and len(self._running[pool]) == pool.size and self._runner.is_ready(job.id)
         if is_busy:
             raise MaxInstancesReachedError(job)
-        self._runner.submit(self.convert(job), *map(job.trigger.to_tick, run_times))
+        for run_time in run_times:
+            tick = job.trigger.to_tick(run_time)
+            self._runner.submit(self._convert(job, pool, jitter=(to_millis(run_time) - tick) / 1000), tick)
 
     submit_job = _do_submit_job  # the base class would also drop ticks while an earlier one waits for the lock
 
-    def convert(self, job: Any) -> Job:
+    def _convert(self, job: Any, pool: Pool, jitter: float) -> Job:
         return Job(
             job.id,
             getattr(job.func, "__qualname__", ""),
             job.trigger.schedule,
             functools.partial(self._prepare, job, contextvars.copy_context()),
-            self._select_pool(job),
+            pool,
             coalesce=job.coalesce,
-            max_delay=job.misfire_grace_time,
+            max_delay=job.misfire_grace_time and job.misfire_grace_time + jitter,
             on_missed=functools.partial(self._dispatch, events.EVENT_JOB_MISSED, job),
             is_enabled=functools.partial(self._is_enabled, job),
         )
-
-    def _select_pool(self, job: Any) -> Pool:
-        return self._coroutine_pool if self._loop and iscoroutinefunction_partial(job.func) else self._pool
 
     def _is_enabled(self, job: Any) -> bool:
         # APScheduler itself removes a job as soon as its last tick is due.
@@ -195,7 +194,7 @@ class _Executor(BaseExecutor):
     def _run_coroutine(
         self, loop: asyncio.AbstractEventLoop, context: contextvars.Context, job: Any, tick: Tick
     ) -> Iterator[float]:
-        """Starts a job in the event loop, and polls it, because a loop that ends does not notify anyone."""
+        """Starts a job in the event loop, and polls it, because a loop that stops does not notify anyone."""
         poll_interval = 0.0
         future = context.run(lambda: asyncio.run_coroutine_threadsafe(self._await_job(job, tick), loop))
         while not future.done():
@@ -280,7 +279,6 @@ class _Scheduler(base.BaseScheduler):
         if gconfig and not any(key.startswith("apscheduler.") for key in gconfig):
             raise InvalidRequestError('prefix only names the locks; start the keys of gconfig with "apscheduler."')
         self._runner = Runner(prefix, client, max_attempts, ttl)
-        self._seen_job_ids: set[str] = set()
         super().__init__(gconfig or {}, **options)
 
     def _configure(self, config: dict[str, Any]) -> None:
@@ -293,7 +291,7 @@ class _Scheduler(base.BaseScheduler):
 
     def _create_trigger(self, trigger: Any, trigger_args: dict[str, Any]) -> _Trigger:
         if isinstance(trigger, _Trigger):
-            return copy.deepcopy(trigger)  # each job has its own jitter_seed
+            return trigger
         has_default_start = trigger == "interval" and not trigger_args.get("start_date")  # from this replica's clock
         return _Trigger(super()._create_trigger(trigger, trigger_args), ignore_start_date=has_default_start)
 
@@ -320,36 +318,23 @@ class _Scheduler(base.BaseScheduler):
         _check_options(options, None)
         return super().add_job(*args, **kwargs)
 
-    def _real_add_job(self, job: Any, *args: Any) -> None:
-        job.trigger.schedule.jitter_seed = job.id
-        super()._real_add_job(job, *args)
-
     def modify_job(self, job_id: str, jobstore: str | None = None, **changes: Any) -> Any:
         with self._jobstores_lock:
             job, _ = self._lookup_job(job_id, jobstore)
-            trigger = job.trigger
             if "trigger" in changes:
                 changes["trigger"] = trigger = self._create_trigger(changes["trigger"], {})
-                trigger.schedule.jitter_seed = job_id
                 if getattr(job, "next_run_time", None):  # it may not be a tick of the new trigger
                     changes.setdefault("next_run_time", trigger.get_next_fire_time(None, datetime.now(self.timezone)))
-            _check_options(changes, trigger)
-            if at := changes.get("next_run_time"):  # reschedule_job computes it before the jitter is seeded
-                changes["next_run_time"] = to_datetime(trigger.schedule.start_time(trigger.to_tick(at)))
+            _check_options(changes, changes.get("trigger", job.trigger))
             return super().modify_job(job_id, jobstore, **changes)
 
     def _process_jobs(self) -> float | None:
-        for job in self.get_jobs() if self.state == base.STATE_RUNNING else ():
-            if job.id not in self._seen_job_ids and (due := job.next_run_time):
-                until = min(current_time(), job.trigger.to_tick(due) - 1)
-                self._runner.catch_up(self._lookup_executor("default").convert(job), until)
-            self._seen_job_ids.add(job.id)
         if super()._process_jobs() is None:
             return None
         # APScheduler's own delay can be a difference of local times, which is wrong when the UTC offset changes.
         with self._jobstores_lock:
             due = self._lookup_jobstore("default").get_next_run_time()
-        return min(max(0, to_millis(due) - current_time()) / 1000, MAX_SLEEP) if due else None
+        return min(max(1, to_millis(due) - current_time()) / 1000, MAX_SLEEP) if due else None
 
 
 def _check_options(options: dict[str, Any], trigger: _Trigger | None) -> None:

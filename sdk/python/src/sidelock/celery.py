@@ -15,7 +15,8 @@ from collections.abc import Iterator
 from datetime import datetime, timezone
 from typing import Any
 
-from celery import beat, schedules, signals
+from celery import beat, signals
+from celery.schedules import crontab, schedule
 
 from ._errors import InvalidRequestError
 from ._options import to_seconds
@@ -54,7 +55,7 @@ class Scheduler(beat.Scheduler):
         max_attempts = setting("sidelock_max_attempts", 1)
         self._runner = Runner(prefix, setting("sidelock_client"), max_attempts, setting("sidelock_ttl"), _SEND_TIMEOUT)
         self._sender = Pool(1)
-        self._send_error: Exception | None = None
+        self._was_sent = False
         self._checked_at = 0  # the ticks up to this time have been queued
         super().__init__(app, *args, **kwargs)
 
@@ -70,8 +71,8 @@ class Scheduler(beat.Scheduler):
         now = current_time()
         wake_at = now + 1000 * min(float(self.max_interval), MAX_SLEEP)
         for job in map(self._to_job, list(self.schedule.values())):
-            if not self._checked_at:
-                self._runner.catch_up(job, now)
+            if not self._checked_at and (latest := job.schedule.latest_tick(now)):
+                self._runner.submit(job, latest, only_if_missed=True)  # as Celery does with its schedule file
             times = []
             due = job.schedule.next_tick(self._checked_at or now)
             while due and due <= now:
@@ -83,12 +84,10 @@ class Scheduler(beat.Scheduler):
         return max(0, wake_at - current_time()) / 1000
 
     def apply_async(self, *args: Any, **kwargs: Any) -> Any:
-        """Publishes a task, and records a failure, which apply_entry only logs."""
-        try:
-            return super().apply_async(*args, **kwargs)
-        except Exception as error:
-            self._send_error = error
-            raise
+        """Publishes a task, and records that, because apply_entry only logs a failure."""
+        result = super().apply_async(*args, **kwargs)
+        self._was_sent = True
+        return result
 
     def close(self) -> None:
         """Waits for the tasks that are being sent, and leaves the other ticks to the other replicas."""
@@ -98,7 +97,7 @@ class Scheduler(beat.Scheduler):
     def _to_job(self, entry: Any) -> Job:
         self._runner.lock_name(entry.name)
         setting = self.app.conf.get
-        deadline = setting("beat_cron_starting_deadline") if type(entry.schedule) is schedules.crontab else None
+        deadline = setting("beat_cron_starting_deadline") if type(entry.schedule) is crontab else None
         return Job(
             entry.name,
             entry.task,
@@ -111,14 +110,12 @@ class Scheduler(beat.Scheduler):
 
     def _to_schedule(self, entry: Any) -> Schedule:
         source = entry.schedule
-        if type(source) not in (schedules.schedule, schedules.crontab) or source.nowfun:
+        if type(source) not in (schedule, crontab) or source.nowfun or getattr(source, "relative", False):
             raise InvalidRequestError(
                 f"entry {entry.name!r}: replicas could disagree about when {source!r} is due; "
-                "use an interval or a crontab, without nowfun"
+                "use an interval or a crontab, without nowfun or relative"
             )
-        if type(source) is schedules.schedule:
-            if source.relative:
-                raise InvalidRequestError(f"entry {entry.name!r}: relative is not supported; use a crontab")
+        if type(source) is schedule:
             return IntervalSchedule(source.run_every)
         if not self.app.conf.timezone and not self.app.conf.enable_utc:
             raise InvalidRequestError(f"entry {entry.name!r} depends on the machine's time zone; set app.conf.timezone")
@@ -143,10 +140,10 @@ class Scheduler(beat.Scheduler):
         headers.setdefault("ignore_result", entry.options.get("ignore_result", bool(task and task.ignore_result)))
         # By default, Celery repeats a publish whose outcome is unknown, which can deliver the task twice.
         entry.options = {"retry": False, **entry.options, "headers": headers, "ignore_result": True}
-        self._send_error = None
+        self._was_sent = False
         self.apply_entry(entry, producer=producer)
-        if self._send_error:
-            raise self._send_error
+        if not self._was_sent:
+            raise RuntimeError("failed to publish the task; Celery has logged the cause")
 
 
 def _exit_on_first_sigterm(sender: Any, **_: Any) -> None:
@@ -166,9 +163,9 @@ def _exit_on_first_sigterm(sender: Any, **_: Any) -> None:
 signals.beat_embedded_init.connect(_exit_on_first_sigterm)
 
 
-def _next_match(crontab: Any, after: datetime) -> Any:
+def _next_match(source: Any, after: datetime) -> Any:
     """Returns the next time that matches, as if the crontab were in UTC."""
-    in_utc = copy.copy(crontab)
+    in_utc = copy.copy(source)
     in_utc.tz, in_utc.nowfun = timezone.utc, lambda: after
     try:
         return after + in_utc.remaining_delta(after)[1]

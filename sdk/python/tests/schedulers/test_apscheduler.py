@@ -5,7 +5,7 @@ import signal
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from datetime import datetime, timedelta, timezone
+from datetime import datetime, timezone
 from unittest import mock
 
 import support
@@ -55,26 +55,6 @@ class APSchedulerTest(support.TestCase):
         self.start_with_past_ticks(lambda: None, misfire_grace_time=1)
         event = self.events.get(timeout=TIMEOUT)
         self.assertEqual((event.code, event.scheduled_run_time.day), (events.EVENT_JOB_MISSED, 2))
-
-    def test_restart_runs_the_missed_tick(self):
-        for end_date in PAST, None:
-            scheduler = self.scheduler()
-            job = scheduler.add_job(lambda: None, "cron", hour=0, end_date=end_date, id="job")
-            if end_date:
-                job.modify(next_run_time=PAST)
-            scheduler.start()
-            ran_at = self.events.get(timeout=TIMEOUT).scheduled_run_time
-        self.assertGreater(ran_at, PAST + timedelta(days=1))
-
-    def test_postponed_job_does_not_catch_up_on_a_future_tick(self):
-        scheduler = self.scheduler()
-        scheduler.add_job(lambda: None, "cron", hour=0, end_date=PAST, id="job").modify(next_run_time=PAST)
-        scheduler.start()
-        self.events.get(timeout=TIMEOUT)
-        scheduler = self.scheduler()
-        scheduler.add_job(lambda: None, "cron", hour=0, id="job").modify(next_run_time=PAST.replace(year=2100))
-        scheduler.start()
-        self.assertLess(self.events.get(timeout=TIMEOUT).scheduled_run_time, datetime.now(timezone.utc))
 
     def test_backlog_is_dropped_when_its_job_is_turned_off(self):
         for method, *args in ("remove_job", "job"), ("pause_job", "job"), ("pause",), ("shutdown",):

@@ -21,7 +21,6 @@ import kombu
 import redis
 import support
 from apscheduler import events
-from apscheduler.jobstores.memory import MemoryJobStore
 from apscheduler.schedulers.asyncio import AsyncIOScheduler
 from apscheduler.schedulers.blocking import BlockingScheduler
 from apscheduler.triggers.interval import IntervalTrigger
@@ -399,23 +398,21 @@ class APSchedulerTest(DifferentialCase):
 
         self.assert_same(scenario, 7)
 
-    def test_restart_is_like_that_with_a_persistent_store(self):
+    def test_restart_waits_for_the_next_tick(self):
         def scenario():
-            store = MemoryJobStore()
-            store.shutdown = lambda: None  # so that it keeps its jobs
             for first, last in (0, 40), (45, 48), (220, 280):
                 self.now = self.at(first)
-                stores = {} if self.ours else {"default": store}
-                self.start(jobstores=stores, job_defaults={"misfire_grace_time": grace})
-                if not self.scheduler.get_jobs():
-                    self.add("ran before", "cron", minute=30)
-                    self.add("never ran", "cron", minute=50)
+                self.start(job_defaults={"misfire_grace_time": None, "coalesce": coalesce})
+                self.add("ran before", "cron", minute=30)
+                self.add("never ran", "cron", minute=50)
+                self.add("started meanwhile", "cron", minute=0, start_date=self.at(100))
+                self.add("ended meanwhile", "cron", minute=20, end_date=self.at(100))
                 self.run_until(last)
                 self.scheduler.shutdown()
 
-        for grace, count in (None, 5), (1800, 4), (60, 3):
-            with self.subTest(grace=grace):
-                self.assert_same(scenario, count)
+        for coalesce in True, False:
+            with self.subTest(coalesce=coalesce):
+                self.assert_same(scenario, 5)
 
     def test_job_is_turned_off_during_its_jitter(self):
         def scenario():
@@ -450,19 +447,23 @@ class APSchedulerTest(DifferentialCase):
         self.patch("apscheduler.triggers.base.random", SimpleNamespace(uniform=max))
         self.assert_same(scenario, 2)
 
-    def test_jitter_depends_only_on_the_job_and_is_shorter_than_the_period(self):
+    def test_jitter_delays_ticks(self):
         def scenario():
-            self.now = self.at(10)
             self.start()
-            jobs = [self.add(name, "cron", minute=0, jitter=10**6, replace_existing=True) for name in "aab"]
-            first, again, other = (job.next_run_time for job in jobs)
-            if self.ours:
-                self.assertEqual(first, again)
-                self.assertTrue(self.at(60) < min(first, other) < max(first, other) < self.at(120))
-            jobs[1].pause().resume()
-            jobs[2].reschedule("cron", minute=5, jitter=60)
+            self.add("job", "cron", minute=1, jitter=600).pause().resume()
+            self.run_until(130)
 
-        self.run_both(scenario)
+        self.patch("apscheduler.triggers.base.random", SimpleNamespace(uniform=max))
+        self.assert_same(scenario, 2)
+
+    def test_jitter_is_shorter_than_the_period(self):
+        def scenario():
+            self.start()
+            self.log.append(self.add("job", "cron", minute=1, jitter=10**6).next_run_time)
+
+        self.patch("apscheduler.triggers.base.random", SimpleNamespace(uniform=max))
+        _, (ours,) = self.run_both(scenario)
+        self.assertEqual(ours, self.at(61) - timedelta(milliseconds=2))
 
     def test_jitter_does_not_count_as_lateness(self):
         def scenario():

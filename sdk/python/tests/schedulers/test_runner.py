@@ -67,7 +67,9 @@ class RunnerTest(support.TestCase):
 
     def test_intervals_with_different_phases_run_once(self):
         self.run_ticks([1, 2])
-        self.run_ticks([1.5, 2.5, 3.5], schedule=IntervalSchedule(timedelta(hours=1), HOUR // 2))
+        shifted = IntervalSchedule(timedelta(hours=1))
+        shifted.start = HOUR // 2
+        self.run_ticks([1.5, 2.5, 3.5], schedule=shifted)
         self.assertEqual(self.ran, [1, 2, 3])
 
     def test_failed_tick_is_retried_only_on_request(self):
@@ -113,7 +115,7 @@ class RunnerTest(support.TestCase):
     def test_restart_catches_up_on_the_latest_tick_of_a_known_schedule(self):
         def restart(hour, **options):
             runner = self.replica()
-            runner.catch_up(self.job(**options), hour * HOUR + 5)
+            runner.submit(self.job(**options), hour * HOUR, only_if_missed=True)
             self.drain(runner)
 
         restart(1)
@@ -125,17 +127,6 @@ class RunnerTest(support.TestCase):
         self.run_ticks([1000, 6])  # one clock was far ahead
         restart(9)
         self.assertEqual(self.ran, [2, 5, 1000, 6, 9])
-
-    def test_replica_that_starts_during_the_jitter_waits_for_it(self):
-        self.run_ticks([1])
-        runner, schedule = self.replica(), IntervalSchedule(timedelta(hours=1))
-        schedule.jitter = HOUR
-        with mock.patch("sidelock._scheduling.runner.current_time", return_value=2 * HOUR):
-            runner.catch_up(self.job(schedule), 2 * HOUR)
-            eventually(lambda: 2 in self.ran or runner.queues["job"].was_delayed)
-            self.assertEqual(self.ran, [1])
-        self.drain(runner)
-        self.assertEqual(self.ran, [1, 2])
 
     def start_slow_tick(self, **options):
         finish = threading.Event()

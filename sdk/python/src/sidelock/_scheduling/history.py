@@ -39,7 +39,7 @@ class History:
 
     schedule: str = ""  # of the replica that recorded the last start
     ranges: list[Range] = field(default_factory=list)  # oldest first
-    last_started: int | None = None
+    last_started: int = 0
     attempts: int = 0  # at last_started, or 0 if that is only the tick before the job was first added
     # Each replica's last start, oldest first. A replica that got no response to its write finds out here
     # that the tick is still its own to run.
@@ -67,9 +67,9 @@ class History:
         """Only the last tick may be retried, because only its round is certain to tell whether it succeeded."""
         return not self._has_started(tick) or tick == self.last_started and self.attempts < max_attempts
 
-    def was_missed(self, tick: int, schedule: str) -> bool:
-        """Reports whether the job last ran on this schedule and before the tick, which has not started."""
-        return self.schedule == schedule and (self.last_started or 0) < tick and not self._has_started(tick)
+    def was_scheduled(self, tick: int, schedule: str) -> bool:
+        """Reports whether the tick is the last that started, or the job last ran before it and on this schedule."""
+        return self.attempts > 0 if tick == self.last_started else self.schedule == schedule and self.last_started < tick
 
     def record_start(self, replica: str, start: Start, following: int | None) -> None:
         self.attempts = self.attempts + 1 if start.tick == self.last_started else 1

@@ -11,6 +11,7 @@ import atexit
 import contextlib
 import copy
 import functools
+import hashlib
 import multiprocessing.util
 import os
 import random
@@ -29,10 +30,9 @@ from .._sync import log
 from .._sync import now as monotonic_now
 from .history import History, Start
 from .pool import Pool
-from .schedules import Schedule, current_time, digest, format_time, to_datetime
+from .schedules import Schedule, current_time, format_time, to_datetime
 
 _MAX_ROUND_ATTEMPTS = 100  # the cluster's limit; History enforces max_attempts
-_MIN_BACKLOG_WARNING = 8  # ticks
 _EXIT_PRIORITY = 100  # before multiprocessing closes the pools and queues that a job may use
 
 # These durations are in seconds.
@@ -72,7 +72,7 @@ class Job:
     pool: Pool
     coalesce: bool = False
     max_delay: float | None = None
-    on_missed: Callable[[datetime], object] | None = None
+    on_missed: Callable[[datetime], object] = lambda _: None
     is_enabled: Callable[[], bool] = lambda: True  # otherwise, delayed ticks are dropped
 
 
@@ -149,20 +149,12 @@ class Runner:
             queue.ticks += [_QueuedTick(job, due, only_if_missed) for due in times]
             if job.coalesce:
                 del queue.ticks[1:-1]  # replacing the first would starve a job whose start takes longer than its period
-            backlog = len(queue.ticks)
-        if backlog >= _MIN_BACKLOG_WARNING and backlog & (backlog - 1) == 0:  # each time that it doubles
-            log.warning("job %s is %d ticks behind its schedule", queue.lock_name, backlog)
-
-    def catch_up(self, job: Job, at: int) -> None:
-        """Queues the latest tick up to the given time, in case no replica was running when it was due."""
-        if job.name not in self.queues and (due := job.schedule.latest_tick(at)):
-            self.submit(job, due, only_if_missed=True)
 
     def is_ready(self, job_name: str) -> bool:
-        """Reports whether the job has a tick that is known to be due, and has waited only for a thread."""
+        """Reports whether the job has a tick that has waited only for a thread."""
         with self.changed:
             queue = self.queues.get(job_name)
-            return bool(queue and not queue.was_delayed and any(not tick.only_if_missed for tick in queue.ticks))
+            return bool(queue and queue.ticks and not queue.was_delayed)
 
     def stop(self, wait: bool = True, *, run_ready: bool = False) -> None:
         """Drops the queued ticks, limits running ones to close_timeout, and optionally waits. It is idempotent.
@@ -259,8 +251,6 @@ class _JobQueue:
             return None
         if not tick.unused_tokens and self.was_delayed and not (self._runner.accepting and tick.job.is_enabled()):
             return None
-        if tick.job.schedule.jitter and (early := tick.job.schedule.start_time(tick.due) - current_time()) > 0:
-            return min(early / 1000, _RETRY_INTERVAL)  # this replica started during the tick's jitter
         try:
             with tick.job.prepare() as work:
                 exit_code = yield from self._run_and_release(tick, self._acquire(tick), work)
@@ -309,8 +299,8 @@ class _JobQueue:
             max_hold=self._runner.max_hold,
             round=tick.round,
             max_attempts=_MAX_ROUND_ATTEMPTS,
-            next_run_in=(job.schedule.start_time(upcoming) - now) / 1000 if upcoming else None,
-            job=None if tick.has_conflict else f"py-{digest(job.function_name)}",
+            next_run_in=(upcoming + job.schedule.jitter - now) / 1000 if upcoming else None,
+            job=None if tick.has_conflict else f"py-{hashlib.sha256(job.function_name.encode()).hexdigest()[:8]}",
         )
 
     def _release(self, tick: _QueuedTick, grant: Grant, exit_code: int | None) -> None:
@@ -325,8 +315,11 @@ class _JobQueue:
     def _run_if_needed(self, tick: _QueuedTick, grant: Grant, work: Work) -> Generator[float, None, int | None]:
         """Returns the work's exit code, or None if it did not start."""
         self._history = History.decode(grant.load())
-        if tick.only_if_missed and not self._history.schedule:  # a new job can miss only the ticks after this one
-            grant.save(History(tick.job.schedule.description, last_started=tick.id).encode())
+        schedule = tick.job.schedule.description
+        if tick.only_if_missed and not tick.unused_tokens and not self._history.was_scheduled(tick.id, schedule):
+            if not self._history.schedule:  # a new job can miss only the ticks after this one
+                grant.save(History(schedule, last_started=tick.id).encode())
+            return None
         with self._runner.changed:
             if tick not in self.ticks:
                 return None
@@ -334,7 +327,7 @@ class _JobQueue:
             if not self._runner.accepting:
                 self.hold.start_close_timeout()
         recorded = any(start.token in tick.unused_tokens for start in self._history.starts.values())
-        if not recorded and not self._may_start(tick) or self._skip_if_late(tick):
+        if not recorded and not self._history.may_start(tick.id, self._runner.max_attempts) or self._skip_if_late(tick):
             return None
         if not recorded:
             tick.unused_tokens.add(grant.token)
@@ -351,19 +344,13 @@ class _JobQueue:
             return 1
         return 0
 
-    def _may_start(self, tick: _QueuedTick) -> bool:
-        if tick.only_if_missed and (tick.id != self._history.last_started or not self._history.attempts):
-            return self._history.was_missed(tick.id, tick.job.schedule.description)
-        return self._history.may_start(tick.id, self._runner.max_attempts)
-
     def _skip_if_late(self, tick: _QueuedTick) -> bool:
         job = tick.job
-        delay = (current_time() - job.schedule.start_time(tick.due)) / 1000
+        delay = (current_time() - tick.due) / 1000
         if job.max_delay is None or delay <= job.max_delay:
             return False
         log.warning("job %s: skipping tick %s, which is %.1f s late", self.lock_name, tick.round, delay)
-        if job.on_missed:
-            job.on_missed(to_datetime(tick.due))
+        job.on_missed(to_datetime(tick.due))
         return True
 
     def _record_start(self, tick: _QueuedTick, grant: Grant) -> None:

@@ -6,7 +6,6 @@ All times and durations are integer milliseconds, and times count from the Unix 
 from __future__ import annotations
 
 import abc
-import hashlib
 import math
 import time
 from collections.abc import Callable
@@ -39,10 +38,6 @@ def format_time(millis: int) -> str:
     return to_datetime(millis).replace(tzinfo=None).isoformat(timespec=precision)
 
 
-def digest(text: str) -> str:
-    return hashlib.sha256(text.encode()).hexdigest()[:8]
-
-
 def _bisect(low: int, high: int, condition: Callable[[int], bool]) -> int:
     """Returns the first time in (low, high] that meets a condition, which must hold from then until high."""
     while high - low > 1:
@@ -60,8 +55,7 @@ class Schedule(abc.ABC):
     description: str
     start = 0
     end = math.inf
-    jitter = 0
-    jitter_seed = ""
+    jitter = 0  # the longest delay that the scheduler adds to a tick
 
     @abc.abstractmethod
     def _next_match(self, after: int) -> int | None:
@@ -81,33 +75,25 @@ class Schedule(abc.ABC):
 
         return None if none_follows(at - within - 1) else _bisect(at - within - 1, at, none_follows)
 
-    def start_time(self, tick: int) -> int:
-        """Adds the jitter. It is the same on all replicas, or the shortest of their delays would apply."""
-        limit = int(min(self.jitter, self.end - tick))
-        if limit and (following := self.next_tick(tick)):
-            limit = min(limit, following - tick - 1)
-        return tick + int(digest(f"{self.jitter_seed} {tick}"), 16) % (limit + 1)
-
     def tick_id(self, tick: int) -> int:
         """Returns the time that identifies a tick across replicas."""
         return tick
 
 
 class IntervalSchedule(Schedule):
-    """Has a tick at anchor, and at every multiple of the interval before and after it."""
+    """Has a tick at start, and at every multiple of the interval after it."""
 
-    def __init__(self, interval: timedelta, anchor: int = 0) -> None:
+    def __init__(self, interval: timedelta) -> None:
         self._period = round(interval / MILLISECOND)
         if self._period <= 0:
             raise InvalidRequestError(f"the interval of a job must be at least 1 ms, not {interval}")
-        self._anchor = anchor
         self.description = f"every {interval}"
 
     def _next_match(self, after: int) -> int:
-        return after + self._period - (after - self._anchor) % self._period
+        return after + self._period - (after - self.start) % self._period
 
     def tick_id(self, tick: int) -> int:
-        # Replicas with different anchors still run the job only once per period.
+        # Replicas with different starts still run the job only once per period.
         return tick - tick % self._period
 
 
