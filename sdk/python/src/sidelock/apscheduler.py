@@ -71,10 +71,8 @@ class _Trigger(BaseTrigger):
         self.schedule.jitter = round(1000 * (source.jitter or 0))
 
     def get_next_fire_time(self, previous_fire_time: datetime | None, now: datetime) -> Any:
-        if not (tick := self.schedule.next_tick(to_millis(previous_fire_time or now))):
-            return None
-        following = self.schedule.next_tick(tick) or self.schedule.end + 1  # to_tick needs a time before this one
-        return self._apply_jitter(to_datetime(tick), min(self.schedule.jitter, following - tick - 1) / 1000, now)
+        tick = self.schedule.next_tick(to_millis(previous_fire_time or now))
+        return self._apply_jitter(to_datetime(tick), self.schedule.max_jitter(tick) / 1000, now) if tick else None
 
     def to_tick(self, fire_time: datetime) -> int | None:
         return self.schedule.latest_tick(to_millis(fire_time), self.schedule.jitter)

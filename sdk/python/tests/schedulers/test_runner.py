@@ -128,6 +128,14 @@ class RunnerTest(support.TestCase):
         restart(9)
         self.assertEqual(self.ran, [2, 5, 1000, 6, 9])
 
+    def test_next_run_is_expected_after_the_longest_possible_jitter(self):
+        schedule = IntervalSchedule(timedelta(hours=1))
+        schedule.jitter = 100 * HOUR
+        with mock.patch("sidelock._scheduling.runner.current_time", return_value=HOUR):
+            with mock.patch.object(self.client, "lock", wraps=self.client.lock) as lock:
+                self.run_ticks([1], schedule=schedule)
+        self.assertEqual(lock.call_args.kwargs["next_run_in"], (2 * HOUR - 1) / 1000)
+
     def start_slow_tick(self, **options):
         finish = threading.Event()
         self.work = lambda: finish.wait(TIMEOUT)

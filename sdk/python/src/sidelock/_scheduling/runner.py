@@ -299,7 +299,7 @@ class _JobQueue:
             max_hold=self._runner.max_hold,
             round=tick.round,
             max_attempts=_MAX_ROUND_ATTEMPTS,
-            next_run_in=(upcoming + job.schedule.jitter - now) / 1000 if upcoming else None,
+            next_run_in=(upcoming + job.schedule.max_jitter(upcoming) - now) / 1000 if upcoming else None,
             job=None if tick.has_conflict else f"py-{hashlib.sha256(job.function_name.encode()).hexdigest()[:8]}",
         )
 

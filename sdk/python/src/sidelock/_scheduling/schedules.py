@@ -55,7 +55,7 @@ class Schedule(abc.ABC):
     description: str
     start = 0
     end = math.inf
-    jitter = 0  # the longest delay that the scheduler adds to a tick
+    jitter = 0
 
     @abc.abstractmethod
     def _next_match(self, after: int) -> int | None:
@@ -74,6 +74,10 @@ class Schedule(abc.ABC):
             return tick is None or tick > at
 
         return None if none_follows(at - within - 1) else _bisect(at - within - 1, at, none_follows)
+
+    def max_jitter(self, tick: int) -> float:
+        """Returns the longest delay of a tick. It ends before the next tick, so that latest_tick can undo it."""
+        return min(self.jitter, self.end - tick, (self.next_tick(tick) or math.inf) - tick - 1)
 
     def tick_id(self, tick: int) -> int:
         """Returns the time that identifies a tick across replicas."""
