@@ -85,13 +85,11 @@ def _from_cron(source: Any) -> CronSchedule:
     in_utc = copy.copy(source)
     in_utc.timezone = timezone.utc
     in_utc.start_date = in_utc.end_date = in_utc.jitter = None
-
-    def next_wall_time(after: datetime) -> Any:
-        return in_utc.get_next_fire_time(None, after + MILLISECOND)
-
     hours = next(field for field in source.fields if field.name == "hour")
     hourly = all(hours.get_next_value(datetime(2000, 1, 1, hour)) == hour for hour in range(24))
-    return CronSchedule(str(source), source.timezone, next_wall_time, hourly=hourly)
+    return CronSchedule(
+        str(source), source.timezone, lambda after: in_utc.get_next_fire_time(None, after + MILLISECOND), hourly=hourly
+    )
 
 
 class _Executor(BaseExecutor):
