@@ -55,7 +55,7 @@ var catalog = []behavior{
 	}, readAll},
 	{"pipelines of refusals that nobody reads", heavyClients, false, always(pipeline(0, "")),
 		flood(chunk(50, `"op":"acquire","name":"`+semaphore+`","limit":16`))},
-	{"read pipelines", heavyClients, false, always(readPipeline + chunk(1000, `"op":"get","name":"`+heldLock+`"`) + "0\r\n\r\n"), readAll},
+	{"read pipelines", heavyClients, false, always(readPipeline + chunk(1000, `"op":"get","name":"`+heldLock+`"`) + lastChunk), readAll},
 	{"unread read pipelines", heavyClients, false, always(readPipeline), flood(chunk(50, `"op":"get","name":"`+semaphore+`"`))},
 
 	// Large responses.
@@ -95,6 +95,9 @@ func put(path, form string) string { return "PUT" + strings.TrimPrefix(post(path
 func pipeline(calls int, call string) string {
 	return "POST /v1/pipeline HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n" + chunk(calls, call)
 }
+
+// lastChunk completes the body of a pipeline.
+const lastChunk = "0\r\n\r\n"
 
 // readPipeline is the start of a read pipeline.
 const readPipeline = "POST /v1/pipeline/reads HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n"

@@ -3,10 +3,12 @@
 package hostile_test
 
 import (
+	"bufio"
 	"fmt"
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -15,32 +17,120 @@ import (
 	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
-// One key keeps a follower busy with reads, and writes through another node. Without a throttle, the delay of the
-// follower's events grows for as long as the load lasts.
+// busyFollower is a cluster in which the key web-0 overloads one follower.
+type busyFollower struct {
+	eventCluster // sends requests to the writer
+	follower     *testcluster.Node
+	writer       *testcluster.Node // another voter
+}
+
+// One key keeps a follower busy, and writes through another node. If the follower cannot keep up with the log, the delay
+// of its events grows for as long as the load lasts.
 func TestCrowd_BusyFollower_OtherKeyGetsEventsInTime(t *testing.T) {
+	for _, tt := range []struct {
+		name   string
+		crowds func(*busyFollower) []crowd
+	}{
+		{"large reads", (*busyFollower).largeReads},
+		{"slow queries", (*busyFollower).slowQueries},
+		{"renewals", (*busyFollower).renewals},
+		{"pipelines", (*busyFollower).pipelines},
+		{"slow commands", (*busyFollower).slowCommands},
+		{"event streams", (*busyFollower).eventStreams},
+		{"filtered streams", (*busyFollower).filteredStreams},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			cluster, follower, proxy := startClusterWithKeys(t)
+			writer := cluster.Nodes[slices.IndexFunc(cluster.Nodes, func(n *testcluster.Node) bool { return n != follower })]
+			c := &busyFollower{eventCluster{t, []*testcluster.Node{writer}}, follower, writer}
+			c.checkUnderLoad(proxy, tt.crowds(c))
+		})
+	}
+}
+
+// repeat returns clients of the key web-0 that keep sending a request on one connection each.
+func repeat(n *testcluster.Node, clients int, request string) crowd {
+	request = withKey("web-0", strings.Replace(request, connectionClose, "", 1))
+	return crowd{Addr: n.API, Clients: clients, Request: request, Repeat: true}
+}
+
+func (c *busyFollower) largeWrites() crowd {
+	return repeat(c.writer, 8, put("/v1/kv/web/value", filler(lease.MaxLockValueBytes)))
+}
+
+// churn acquires and releases locks, which causes an event each.
+func (c *busyFollower) churn() crowd {
+	const lock = `"name":"web.churn.#","lease":"lease-of-the-busy-client"`
+	c.send(1, "web-0", always(post("/v1/leases", "ttl=1h&lease=lease-of-the-busy-client")))
+	return repeat(c.writer, 4, pipeline(200, `"op":"acquire",`+lock)+chunk(200, `"op":"release",`+lock)+lastChunk)
+}
+
+func (c *busyFollower) largeReads() []crowd {
+	c.send(1000, "web-0", numbered("/v1/locks/web.%d"+filler(200), "ttl=1h"))
+	return []crowd{repeat(c.follower, 200, get("/v1/locks?prefix=web&page_size=1000&consistency=local")), c.largeWrites()}
+}
+
+// slowQueries scan thousands of leases, and have empty results.
+func (c *busyFollower) slowQueries() []crowd {
+	c.send(10_000, "web-0", numbered("/v1/locks/web.%d", "ttl=1h"))
+	return []crowd{repeat(c.follower, 1200, get("/v1/leases?prefix=web.none&consistency=local")), c.largeWrites()}
+}
+
+func (c *busyFollower) createLargeLease() {
+	c.send(1, "web-0", always(post("/v1/leases", "ttl=1h&lease="+largeLease)))
+	c.send(lease.MaxClaimsPerLease, "web-0", numbered("/v1/locks/web.%d"+filler(240), "lease="+largeLease))
+}
+
+func (c *busyFollower) renewals() []crowd {
+	c.createLargeLease()
+	return []crowd{repeat(c.follower, 1300, put("/v1/leases/"+largeLease, "")), c.largeWrites()}
+}
+
+// pipelines send requests that the follower serves without waiting for the Raft leader.
+func (c *busyFollower) pipelines() []crowd {
+	return []crowd{repeat(c.follower, heavyClients, pipeline(2000, `"op":"keepalive"`)+lastChunk), c.largeWrites()}
+}
+
+// slowCommands each examine all claims of a large lease.
+func (c *busyFollower) slowCommands() []crowd {
+	c.createLargeLease()
+	request := pipeline(250, `"op":"renew","name":"web.#`+filler(240)+`","lease":"`+largeLease+`"`) +
+		chunk(250, `"op":"release","name":"web.other","lease":"`+largeLease+`"`) + lastChunk
+	return []crowd{repeat(c.follower, heavyClients, request), repeat(c.writer, 8, request)}
+}
+
+func (c *busyFollower) eventStreams() []crowd {
+	return []crowd{repeat(c.follower, heavyClients, get("/v1/events")), c.churn(), c.largeWrites()}
+}
+
+// filteredStreams examine every event, and deliver none.
+func (c *busyFollower) filteredStreams() []crowd {
+	return []crowd{repeat(c.follower, heavyClients, get("/v1/events?prefix=web.none")), c.churn(), c.largeWrites()}
+}
+
+// checkUnderLoad runs the crowds while the key pay renews a lease through the follower, and watches its own grants.
+func (c *busyFollower) checkUnderLoad(proxy *testcluster.Node, crowds []crowd) {
 	const (
 		grants   = 20              // one per second
 		maxDelay = 5 * time.Second // enforced only with -timing
+		id       = "lease-of-the-other-key-0"
 	)
-	cluster, follower, proxy := startClusterWithKeys(t)
-	writer := cluster.Nodes[slices.IndexFunc(cluster.Nodes, func(n *testcluster.Node) bool { return n != follower })]
-	c := &eventCluster{t, []*testcluster.Node{writer}}
-	c.send(1000, "web-0", numbered("/v1/locks/web.%d"+filler(200), "ttl=1h"))
-
+	t := c.t
+	c.send(1, "pay", always(post("/v1/leases", "ttl=1h&lease="+id)))
+	holder := &bystander{name: "renewal", addr: c.follower.API, request: withKey("pay", put("/v1/leases/"+id, ""))}
 	streams := map[string]*testcluster.Stream{}
-	for role, n := range map[string]*testcluster.Node{"follower": follower, "proxy": proxy} {
+	for role, n := range map[string]*testcluster.Node{"follower": c.follower, "proxy": proxy} {
 		header := http.Header{"Authorization": {"Bearer pay" + keySuffix}}
 		streams[role] = n.OpenStream("GET", "/v1/events", header).WantStarted(t)
 		streams[role].Await(testenv.Timeout, "state")
 	}
-	repeat := func(n *testcluster.Node, clients int, request string) crowd {
-		request = withKey("web-0", strings.Replace(request, connectionClose, "", 1))
-		return crowd{Addr: n.API, Clients: clients, Request: request, Repeat: true}
+	for _, crowd := range crowds {
+		c.wantAccepted(crowd)
 	}
-	startCrowds(t, []crowd{
-		repeat(follower, 200, get("/v1/locks?prefix=web&page_size=1000&consistency=local")),
-		repeat(writer, 8, put("/v1/kv/web/value", filler(lease.MaxLockValueBytes))),
-	})
+	startCrowds(t, crowds)
+	var renewing sync.WaitGroup
+	defer renewing.Wait()
+	renewing.Go(func() { checkBystanders(t, []*bystander{holder}, grants*time.Second) })
 
 	grantedAt := map[string]time.Time{}
 	for i := range grants {
@@ -59,5 +149,19 @@ func TestCrowd_BusyFollower_OtherKeyGetsEventsInTime(t *testing.T) {
 			slowest = max(slowest, event.ReceivedAt.Sub(grantedAt[event.Name]))
 		}
 		testenv.CheckDuration(t, "the slowest event on the "+role, slowest, maxDelay)
+	}
+}
+
+// wantAccepted checks the start of the response to a crowd's request, because an invalid one would cause little load.
+func (c *busyFollower) wantAccepted(load crowd) {
+	conn := c.dial(c.follower, load.Request)
+	defer conn.Close()
+	resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	line, _ := bufio.NewReader(resp.Body).ReadString('\n')
+	if resp.StatusCode != http.StatusOK || strings.Contains(line, `"status":400`) {
+		c.t.Fatalf("%.60q: status %d: %s", load.Request, resp.StatusCode, line)
 	}
 }

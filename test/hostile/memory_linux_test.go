@@ -91,7 +91,7 @@ func TestCrowd_DeepAndWideJSON_MemoryIsBounded(t *testing.T) {
 			native,
 			put("/v1/txn", value),
 			put("/v1/session/create", `{"Checks":`+value+"}"),
-			pipeline(4, `"op":"acquire","metadata":`+value) + "0\r\n\r\n",
+			pipeline(4, `"op":"acquire","metadata":`+value) + lastChunk,
 		} {
 			crowds = append(crowds, crowd{Addr: n.API, Clients: 230, Request: request, Repeat: true})
 		}

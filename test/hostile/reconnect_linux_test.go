@@ -79,7 +79,7 @@ func largeResumesAndRenewals(n *sharedNode) []crowd {
 		id := fmt.Sprintf("lease-%020d", i)
 		n.send("web-0", "POST", "/v1/locks", "ttl=1h&lease="+id+"&names="+strings.Join(names, "&names="))
 		resume := `"op":"resume","lease":"` + id + `","names":["` + strings.Join(names, `","`) + `"]`
-		crowds = append(crowds, crowd{Clients: 6, Request: pipeline(100, resume) + "0\r\n\r\n"})
+		crowds = append(crowds, crowd{Clients: 6, Request: pipeline(100, resume) + lastChunk})
 	}
 	return crowds
 }
