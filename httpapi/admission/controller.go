@@ -38,11 +38,10 @@ type Controller struct {
 	ValueWrites    *budget.Budget // bytes of large values, until they are stored
 	Reads          *budget.Budget // bytes of large results, until they are encoded
 
-	PipelineRunning  *budget.Budget // non-blocking pipelined requests
-	PipelineRenewals *budget.Budget // renewals and releases that exceed their share of PipelineRunning
-	PipelineWaiting  *budget.Budget // pipelined requests that wait for a lock
-	PipelineHolds    *budget.Budget // locks held through pipelines
-	PipelineResumes  *budget.Budget // bytes of the commands that resume them
+	PipelineRunning *budget.Budget // non-blocking pipelined requests
+	PipelineWaiting *budget.Budget // pipelined requests that wait for a lock
+	PipelineHolds   *budget.Budget // locks held through pipelines
+	PipelineResumes *budget.Budget // bytes of the commands that resume them
 
 	UpstreamDials UpstreamDials
 	EventThrottle LagThrottle // separate, so that a key's event streams cannot starve its requests
@@ -90,8 +89,8 @@ func NewController(config Config) *Controller {
 	c.scrapes = add(budget.New("scrapes", maxScrapes))
 	c.StateEncoder = add(budget.New("state_encoder", 1))
 	c.runQueue = add(budget.New("run_queue", maxYielding))
-	c.PipelineRunning = add(budget.NewSlots("pipeline_requests", MaxPipelineRunningRequests))
-	c.PipelineRenewals = add(budget.NewSlots("pipeline_renewals", MaxPipelineRunningRequests/4))
+	c.PipelineRunning = add(budget.NewSlotsWithOverdraft("pipeline_requests", MaxPipelineRunningRequests,
+		budget.DefaultOverdraft(MaxPipelineRunningRequests)))
 	c.PipelineWaiting = add(budget.NewSlots("pipeline_waiters", MaxPipelineWaitingRequests))
 	c.PipelineHolds = add(budget.NewSlotsWithOverdraft("pipeline_holds", MaxPipelineHolds,
 		budget.Overdraft{Margin: MaxPipelineWaitingRequests, HardLimit: maxPipelineHoldsWithResumed}))

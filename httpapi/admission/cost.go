@@ -1,5 +1,10 @@
 package admission
 
+import (
+	"github.com/sidelock/sidelock/internal/budget"
+	"github.com/sidelock/sidelock/lease"
+)
+
 // Cost declares what the requests of a route are charged before their handler runs. Each takes a request slot if one
 // is available. The zero value is not a valid cost.
 type Cost uint8
@@ -7,11 +12,10 @@ type Cost uint8
 const (
 	// CostRequest is an ordinary request, which is rejected if its caller gets no request slot.
 	CostRequest Cost = iota + 1
-	// CostEssential is a renewal, a release, a probe or an administrator's remedy. It is never rejected, so that overload
-	// does not cost clients their locks.
+	// CostEssential is served even without a slot. Probes have this cost, because a sidecar that fails them is restarted.
 	CostEssential
-	// CostLockMonitor is a read whose rejection a Consul client may take as the loss of its lock, so it is served
-	// without a slot. Unlike an essential request, it must not wait indefinitely, or its client would miss a real loss.
+	// CostLockMonitor is CostEssential for a read whose rejection a Consul client may take as the loss of its lock. It must
+	// not wait indefinitely, or its client would miss a real loss.
 	CostLockMonitor
 	// CostHold and CostPipeline take a stream slot.
 	CostHold
@@ -28,10 +32,18 @@ const (
 	CostScrape
 )
 
-// IsEssential reports whether a request must be served even if its caller exceeds its share.
-func (c Cost) IsEssential() bool { return c == CostEssential }
+// CostOf returns the cost of a request that runs one command.
+func CostOf(op lease.Op) Cost {
+	if budget.ClassOf(op) == budget.Essential {
+		return CostEssential
+	}
+	return CostRequest
+}
 
-// MayKeepLock reports whether a client may need the request to keep a lock.
-func (c Cost) MayKeepLock() bool {
-	return c.IsEssential() || c == CostHold || c == CostPipeline || c == CostLockMonitor
+// Class returns the class of a request with this cost. A hold or pipeline is ordinary until it turns out to be resuming.
+func (c Cost) Class() budget.Class {
+	if c == CostEssential || c == CostLockMonitor {
+		return budget.Essential
+	}
+	return budget.Ordinary
 }

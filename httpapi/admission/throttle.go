@@ -148,7 +148,7 @@ func (b *tokenBucket) charge(cost time.Duration) {
 // Throttle makes an ordinary request wait for the [LagThrottle], and rejects it after [budget.ReserveTimeout].
 func (t *Ticket) Throttle(ctx context.Context) *apierr.Problem {
 	throttle := &t.controller.throttle
-	if throttle.bucket(t.caller) == nil || t.cost == CostScrape || t.cost.MayKeepLock() {
+	if throttle.bucket(t.caller) == nil || t.cost == CostScrape || t.cost.usesHolderThrottle() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, budget.ReserveTimeout)
@@ -163,7 +163,7 @@ func (t *Ticket) Throttle(ctx context.Context) *apierr.Problem {
 // [Ticket.Admit], whose slots limit how many large responses a caller gets before the first is charged.
 func (t *Ticket) ThrottleHolder(ctx context.Context) {
 	throttle := &t.controller.holderThrottle
-	if throttle.bucket(t.caller) == nil || !t.cost.MayKeepLock() {
+	if throttle.bucket(t.caller) == nil || !t.cost.usesHolderThrottle() {
 		return
 	}
 	if t.cost == CostLockMonitor { // its client must not miss a real loss
@@ -176,9 +176,13 @@ func (t *Ticket) ThrottleHolder(ctx context.Context) {
 
 // ChargeThrottle charges a request or response body to the throttle that applies to the request.
 func (t *Ticket) ChargeThrottle(size int) {
-	if c := t.controller; c.holderThrottle.bucket(t.caller) != nil && t.cost.MayKeepLock() {
+	if c := t.controller; c.holderThrottle.bucket(t.caller) != nil && t.cost.usesHolderThrottle() {
 		c.holderThrottle.ChargeBytes(t.caller, size)
 	} else {
 		c.throttle.ChargeBytes(t.caller, size)
 	}
+}
+
+func (c Cost) usesHolderThrottle() bool {
+	return c.Class() == budget.Essential || c == CostHold || c == CostPipeline
 }

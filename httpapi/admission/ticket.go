@@ -53,7 +53,7 @@ func (t *Ticket) ChargeHeaders(size int) *apierr.Problem {
 	if t.headerMemory = headers.TryReserve(t.caller, size-SmallHeaderBytes); t.headerMemory != nil {
 		return nil
 	}
-	if size <= maxEssentialHeaderBytes && (t.cost.IsEssential() || t.cost == CostLockMonitor) {
+	if size <= maxEssentialHeaderBytes && t.cost.Class() == budget.Essential {
 		return nil
 	}
 	return t.Reject(headers.Name(), api.CodeTooManyRequests)
@@ -77,7 +77,7 @@ func (t *Ticket) Admit(ctx context.Context, needsSlot bool, holdsLock func() boo
 		return t.admitResumable(t.mayHaveLostPipeline)
 	case c == CostScrape:
 		t.Memory, p = t.TakeSlot(b.scrapes)
-	case t.overRequestLimit && !t.cost.IsEssential() && c != CostLockMonitor:
+	case t.overRequestLimit && c.Class() == budget.Ordinary:
 		return t.shed(b.requests)
 	case c == CostReadPipeline:
 		t.streamSlot, p = t.TakeSlot(b.readPipelines)
@@ -153,10 +153,10 @@ func (t *Ticket) TakeSlot(b *budget.Budget) (*budget.Reservation, *apierr.Proble
 	return nil, t.Reject(b.Name(), api.CodeTooManyRequests)
 }
 
-// Reserve waits for a part of b. Unless the request is essential, it is rejected after [budget.ReserveTimeout].
+// Reserve waits for a part of b. Unless the request has CostEssential, it is rejected after [budget.ReserveTimeout].
 func (t *Ticket) Reserve(ctx context.Context, b *budget.Budget, size int) (*budget.Reservation, *apierr.Problem) {
 	wait := b.Reserve
-	if t.cost.IsEssential() {
+	if t.cost == CostEssential {
 		wait = b.Await
 	}
 	if r := wait(ctx, t.caller, size); r != nil {

@@ -11,28 +11,28 @@ import (
 )
 
 const (
-	// MaxRunning is the number of non-blocking requests of each concurrency class that one pipeline may
+	// MaxRunning is the number of non-blocking requests of each group that one pipeline may
 	// have in progress.
 	MaxRunning = 512
-	// maxRunningAboveShare replaces MaxRunning while the caller exceeds its share of
-	// admission.MaxPipelineRunningRequests.
+	// maxRunningAboveShare replaces MaxRunning for rejections and other requests without a command, if their caller gets
+	// no slot. Writing their responses one by one would delay the renewals behind them.
 	maxRunningAboveShare = 16
 )
 
 // A pipelined request is "running" from when it is read until its response is written. It is "tracked" for as long as
 // it waits for or holds a lock. Each of these two states has its own limits, and a request can be in both.
 
-// concurrencyClass is a category of pipelined requests that has its own concurrency limit.
-type concurrencyClass int
+// operationGroup is a set of operations that share a limit within one pipeline, so that they cannot block the others.
+type operationGroup int
 
 const (
-	classNoCommand        concurrencyClass = iota // sends no command to the cluster
-	classRenewOrRelease                           // renews or releases a lock
-	classAcquire                                  // acquires a lock
-	classRead                                     // any line of a read pipeline; see admitRead
-	numConcurrencyClasses int              = iota
+	groupNoCommand      operationGroup = iota // sends no command to the cluster
+	groupRenewOrRelease                       // renews or releases a lock
+	groupAcquire                              // acquires a lock
+	groupRead                                 // any line of a read pipeline; see admitRead
+	numGroups           int            = iota
 
-	classResume concurrencyClass = -1 // resumes a hold; see reserveResume
+	groupResume operationGroup = -1 // resumes a hold; see reserveResume
 )
 
 // detailTooManyAcquires is the error detail for an acquire that exceeds the limit on running requests, either of its
@@ -46,32 +46,29 @@ const detailTooManyAcquires = "request was not applied: too many acquire request
 // acquisition. Those are rejected instead, because blocking would stop the reader goroutine from reading later renewals
 // in time.
 //
-// While the caller exceeds its share of admission.MaxPipelineRunningRequests, its renewals and releases draw on a small reserve.
-// Beyond that, a pipeline runs one command of each class at a time, like an ordinary connection.
-func (p *pipeline) acquireRunningSlot(pr *request, class concurrencyClass) (prob *apierr.Problem) {
-	pr.concurrencyClass = class
-	limit, limitNew := MaxRunning, MaxRunning
+// If its caller gets no slot, a pipeline runs one command of each group at a time, like an ordinary connection.
+func (p *pipeline) acquireRunningSlot(pr *request, group operationGroup) (prob *apierr.Problem) {
+	pr.group = group
 	running := p.Admission.PipelineRunning
-	slot := running.TryReserve(p.caller.Ticket.Caller(), 1)
+	slot := running.TryAdmit(p.caller.Ticket.Caller(), pr.operation.class, 1)
+	limit := MaxRunning
 	if slot == nil {
-		limit, limitNew = maxRunningAboveShare, 1
-	}
-	if slot == nil && class == classRenewOrRelease {
-		if slot = p.Admission.PipelineRenewals.TryReserve(p.caller.Ticket.Caller(), 1); slot == nil {
-			limit = 1
-		}
+		limit = 1
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if pr.concurrencyClass == classAcquire && p.runningByClass[classAcquire] >= limitNew {
+	if pr.group == groupAcquire && p.runningByGroup[groupAcquire] >= limit {
 		prob = p.recordLimitRejection(p.caller.Ticket.Reject(running.Name(), raftnode.CodeOverloaded))
 		prob.Detail = detailTooManyAcquires
-		pr.concurrencyClass = classNoCommand
+		pr.group = groupNoCommand
 	}
-	for pr.concurrencyClass != classAcquire && p.runningByClass[pr.concurrencyClass] >= limit && !p.rejectsNewRequests {
+	if slot == nil && pr.group == groupNoCommand {
+		limit = maxRunningAboveShare
+	}
+	for pr.group != groupAcquire && p.runningByGroup[pr.group] >= limit && !p.rejectsNewRequests {
 		p.slotFreed.Wait()
 	}
-	p.runningByClass[pr.concurrencyClass]++
+	p.runningByGroup[pr.group]++
 	pr.running = true
 	pr.requestSlot = slot
 	return prob
@@ -105,11 +102,11 @@ func (p *pipeline) releaseRunningSlots(reqs []*request) {
 		if pr.running {
 			pr.running = false
 			pr.requestSlot.Release()
-			if pr.concurrencyClass == classRead { // other requests share the ticket of their pipeline
+			if pr.group == groupRead { // other requests share the ticket of their pipeline
 				pr.responseMemory.Release()
 				pr.Ticket.Release()
 			}
-			p.runningByClass[pr.concurrencyClass]--
+			p.runningByGroup[pr.group]--
 		}
 	}
 	p.slotFreed.Signal()
@@ -131,10 +128,7 @@ func (pr *request) slotCount() int {
 
 // trackWaitingOrHolding registers a request that may wait in a queue or hold a lock, and counts it against limit.
 func (p *pipeline) trackWaitingOrHolding(pr *request, limit *budget.Budget) *apierr.Problem {
-	slot := limit.TryReserve(p.caller.Ticket.Caller(), pr.slotCount())
-	if slot == nil && pr.operation.concurrencyClass == classResume {
-		slot = limit.TryOverdraw(p.caller.Ticket.Caller(), pr.slotCount())
-	}
+	slot := limit.TryAdmit(p.caller.Ticket.Caller(), pr.operation.class, pr.slotCount())
 	if slot == nil {
 		return p.recordLimitRejection(p.caller.Ticket.Reject(limit.Name(), api.CodeTooManyRequests))
 	}

@@ -97,11 +97,11 @@ type pipeline struct {
 	readySignal chan struct{}   // signaled when a request is added to the ready list
 
 	mu                   sync.Mutex
-	slotFreed            sync.Cond                  // signaled when a request stops running or the pipeline stops
-	runningByClass       [numConcurrencyClasses]int // number of non-blocking requests in progress
-	rejectsNewRequests   bool                       // no further requests may start
-	readyToRespond       []*request                 // requests that have completed or whose hold has changed
-	waitingOrHoldingByID map[uint64]*request        // requests that wait for or hold a lock
+	slotFreed            sync.Cond           // signaled when a request stops running or the pipeline stops
+	runningByGroup       [numGroups]int      // number of non-blocking requests in progress
+	rejectsNewRequests   bool                // no further requests may start
+	readyToRespond       []*request          // requests that have completed or whose hold has changed
+	waitingOrHoldingByID map[uint64]*request // requests that wait for or hold a lock
 
 	// These fields hold the pending batch of resume requests and their commands. Only the reader goroutine uses them.
 	pendingResumes        []*request
@@ -227,7 +227,7 @@ func (p *pipeline) stopNewRequests() {
 func (p *pipeline) isIdle(exceptHolds bool) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.runningByClass != [numConcurrencyClasses]int{} || len(p.readyToRespond) > 0 {
+	if p.runningByGroup != [numGroups]int{} || len(p.readyToRespond) > 0 {
 		return false
 	}
 	for _, pr := range p.waitingOrHoldingByID {

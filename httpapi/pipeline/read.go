@@ -31,12 +31,12 @@ var ReadLineSchema = bind.SchemaFor[struct {
 var readProtocol = &protocol{
 	operations: map[string]*operation{
 		"get": {
-			concurrencyClass: classRead,
-			operationID:      "lock_get",
-			electionID:       "election_get",
-			params:           LineSchema.Subset(ReadLineSchema.Names()...),
-			start:            (*pipeline).startGet,
-			respond:          (*pipeline).respondToGet,
+			group:       groupRead,
+			operationID: "lock_get",
+			electionID:  "election_get",
+			params:      LineSchema.Subset(ReadLineSchema.Names()...),
+			start:       (*pipeline).startGet,
+			respond:     (*pipeline).respondToGet,
 		},
 		"keepalive": operations["keepalive"],
 	},
@@ -51,7 +51,7 @@ func (s *Server) ServeReads(connCtx context.Context, caller service.Caller, conn
 
 // admitRead charges a line of a read pipeline like a GET request, so that it takes nothing from the budgets of pipelined
 // commands. It blocks while the pipeline has too many requests in progress.
-func (p *pipeline) admitRead(pr *request, _ concurrencyClass) *apierr.Problem {
+func (p *pipeline) admitRead(pr *request, _ operationGroup) *apierr.Problem {
 	pr.Ticket = new(p.Admission.NewTicket(p.caller.Ticket.Caller(), admission.CostRequest))
 	prob := pr.Ticket.Throttle(p.ctx)
 	if prob == nil {
@@ -64,11 +64,11 @@ func (p *pipeline) admitRead(pr *request, _ concurrencyClass) *apierr.Problem {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for p.runningByClass[classRead] >= limit && !p.rejectsNewRequests {
+	for p.runningByGroup[groupRead] >= limit && !p.rejectsNewRequests {
 		p.slotFreed.Wait()
 	}
-	p.runningByClass[classRead]++
-	pr.concurrencyClass = classRead
+	p.runningByGroup[groupRead]++
+	pr.group = groupRead
 	pr.running = true
 	return prob
 }

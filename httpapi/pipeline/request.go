@@ -65,8 +65,8 @@ type request struct {
 	startTime        time.Time
 	lineNumber       int // line of the body that contained the request
 	operation        *operation
-	concurrencyClass concurrencyClass // selects the limit that applies while it runs
-	acquireAttemptID uint64           // identifies an acquire request
+	group            operationGroup // selects the limit that applies while it runs
+	acquireAttemptID uint64         // identifies an acquire request
 	problem          *apierr.Problem
 	// waitLimitProblem is set if this hold request may not join a queue because too many requests are already waiting.
 	// The request still tries to get the lock, and fails with this problem if the lock is not free.
@@ -84,7 +84,7 @@ type request struct {
 	// These fields are guarded by pipeline.mu.
 	requestSlot       *budget.Reservation // held while the request is running
 	waitingOrHeldSlot *budget.Reservation // held while the request waits for or holds a lock
-	running           bool                // the request counts in runningByClass
+	running           bool                // the request counts in runningByGroup
 	inReadyList       bool                // the request is in the pipeline's ready list
 	hasResult         bool                // the fields result, problem and hold have been set
 
@@ -99,12 +99,13 @@ type request struct {
 
 // operation describes an operation that a pipelined request can name in its "op" field.
 type operation struct {
-	concurrencyClass concurrencyClass
-	operationID      string                                    // of the equivalent endpoint, for metrics
-	electionID       string                                    // replaces operationID for an election, if set
-	params           bind.Set                                  // the accepted parameters
-	start            func(*pipeline, *request) *apierr.Problem // nil if the operation only needs a response
-	respond          func(*pipeline, *request)                 // writes the success response; nil for holds
+	class       budget.Class
+	group       operationGroup
+	operationID string                                    // of the equivalent endpoint, for metrics
+	electionID  string                                    // replaces operationID for an election, if set
+	params      bind.Set                                  // the accepted parameters
+	start       func(*pipeline, *request) *apierr.Problem // nil if the operation only needs a response
+	respond     func(*pipeline, *request)                 // writes the success response; nil for holds
 }
 
 // protocol is what distinguishes a pipeline for commands from one for reads.
@@ -112,7 +113,7 @@ type protocol struct {
 	operations      map[string]*operation
 	unknownOpDetail string
 	// admit counts a request as running, even if it returns a problem.
-	admit func(*pipeline, *request, concurrencyClass) *apierr.Problem
+	admit func(*pipeline, *request, operationGroup) *apierr.Problem
 }
 
 var commandProtocol = &protocol{
@@ -124,59 +125,64 @@ var commandProtocol = &protocol{
 
 var operations = map[string]*operation{
 	"acquire": {
-		concurrencyClass: classAcquire,
-		operationID:      "lock_acquire",
-		params:           accepts[service.AcquireRequest]("kind", "name", "names"),
-		start:            (*pipeline).startAcquire,
-		respond:          (*pipeline).respondWithGrant,
+		class:       budget.ClassOf(lease.OpAcquire),
+		group:       groupAcquire,
+		operationID: "lock_acquire",
+		params:      accepts[service.AcquireRequest]("kind", "name", "names"),
+		start:       (*pipeline).startAcquire,
+		respond:     (*pipeline).respondWithGrant,
 	},
 	"hold": {
-		concurrencyClass: classAcquire,
-		operationID:      "lock_hold",
-		electionID:       "election_hold",
-		params:           accepts[service.ClaimRequest]("name", "max_silence", "max_hold"),
-		start:            (*pipeline).startHold,
+		class:       budget.ClassOf(lease.OpAcquire),
+		group:       groupAcquire,
+		operationID: "lock_hold",
+		electionID:  "election_hold",
+		params:      accepts[service.ClaimRequest]("name", "max_silence", "max_hold"),
+		start:       (*pipeline).startHold,
 	},
 	"resume": {
-		concurrencyClass: classResume,
-		operationID:      "lock_hold",
-		electionID:       "election_hold",
-		params:           accepts[struct{}]("kind", "name", "names", "lease", "owner", "max_silence", "max_hold"),
-		start:            (*pipeline).addToResumeBatch,
+		class:       budget.ClassOf(lease.OpResume),
+		group:       groupResume,
+		operationID: "lock_hold",
+		electionID:  "election_hold",
+		params:      accepts[struct{}]("kind", "name", "names", "lease", "owner", "max_silence", "max_hold"),
+		start:       (*pipeline).addToResumeBatch,
 	},
 	"renew": {
-		concurrencyClass: classRenewOrRelease,
-		operationID:      "lock_renew",
-		electionID:       "election_renew",
-		params:           accepts[service.RenewRequest]("kind", "name"),
-		start:            (*pipeline).startRenew,
-		respond:          (*pipeline).respondWithGrant,
+		class:       budget.ClassOf(lease.OpRenew),
+		group:       groupRenewOrRelease,
+		operationID: "lock_renew",
+		electionID:  "election_renew",
+		params:      accepts[service.RenewRequest]("kind", "name"),
+		start:       (*pipeline).startRenew,
+		respond:     (*pipeline).respondWithGrant,
 	},
 	"release": {
-		concurrencyClass: classRenewOrRelease,
-		operationID:      "lock_release",
-		electionID:       "election_release",
-		params:           accepts[service.ReleaseRequest]("kind", "name"),
-		start:            (*pipeline).startRelease,
-		respond:          (*pipeline).respondToRelease,
+		class:       budget.ClassOf(lease.OpRelease),
+		group:       groupRenewOrRelease,
+		operationID: "lock_release",
+		electionID:  "election_release",
+		params:      accepts[service.ReleaseRequest]("kind", "name"),
+		start:       (*pipeline).startRelease,
+		respond:     (*pipeline).respondToRelease,
 	},
 	"keepalive": {
-		concurrencyClass: classNoCommand,
-		operationID:      OperationID,
-		params:           accepts[struct{}](),
-		respond:          (*pipeline).respondToKeepAlive,
+		group:       groupNoCommand,
+		operationID: OperationID,
+		params:      accepts[struct{}](),
+		respond:     (*pipeline).respondToKeepAlive,
 	},
 	"cancel": {
-		concurrencyClass: classNoCommand,
-		operationID:      OperationID,
-		params:           accepts[struct{}]("request_id"),
-		respond:          (*pipeline).respondToCancel,
+		group:       groupNoCommand,
+		operationID: OperationID,
+		params:      accepts[struct{}]("request_id"),
+		respond:     (*pipeline).respondToCancel,
 	},
 	"abandon": {
-		concurrencyClass: classNoCommand,
-		operationID:      OperationID,
-		params:           accepts[struct{}]("request_id"),
-		respond:          (*pipeline).respondToCancel,
+		group:       groupNoCommand,
+		operationID: OperationID,
+		params:      accepts[struct{}]("request_id"),
+		respond:     (*pipeline).respondToCancel,
 	},
 }
 
@@ -254,8 +260,8 @@ func (p *pipeline) startRequest(seq int, line []byte, tooLong bool) bool {
 	if prob == nil && pr.line.Op == "abandon" {
 		p.markAbandoned(pr.line.RequestID)
 	}
-	if pr.operation.concurrencyClass != classResume {
-		if limitProb := p.protocol.admit(p, pr, pr.operation.concurrencyClass); prob == nil {
+	if pr.operation.group != groupResume {
+		if limitProb := p.protocol.admit(p, pr, pr.operation.group); prob == nil {
 			prob = limitProb
 		}
 	}
@@ -270,8 +276,8 @@ func (p *pipeline) startRequest(seq int, line []byte, tooLong bool) bool {
 			return true
 		}
 	}
-	if pr.operation.concurrencyClass == classResume { // it was rejected, so the limit on held locks does not cover it
-		_ = p.acquireRunningSlot(pr, classNoCommand) // only classAcquire can fail
+	if pr.operation.group == groupResume { // it was rejected, so the limit on held locks does not cover it
+		_ = p.acquireRunningSlot(pr, groupNoCommand) // only groupAcquire can fail
 	}
 	pr.problem = prob
 	p.enqueueCompleted(pr)
@@ -308,7 +314,7 @@ func (pr *request) validateParams() *apierr.Problem {
 	if !pr.given.Within(allowed) {
 		return apierr.InvalidRequest("", "this operation accepts only %s", strings.Join(allowed.Names(), ", "))
 	}
-	if pr.operation.concurrencyClass == classNoCommand {
+	if pr.operation.group == groupNoCommand {
 		return nil
 	}
 	line.Name = line.Resource

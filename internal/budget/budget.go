@@ -376,11 +376,11 @@ func (b *Budget) Usage() Usage {
 	return Usage{Name: b.name, Limit: b.limit, ByCaller: b.UsedByCaller()}
 }
 
-// A client that reconnects may find that other callers have taken its slots. Slots cannot be set aside for it, because
-// it may come from another node, or from before a restart. It may overdraw the budget instead.
+// An [Essential] request may find that its caller's share is gone. Slots cannot be set aside for it, because its client
+// may come from another node, or from before a restart. It may overdraw the budget instead.
 //
-// An overdraft does not reduce what is free for other callers. Any caller can claim to be reconnecting, so each is still
-// limited to about what it could reserve if it were alone.
+// An overdraft does not reduce what is free for other callers. A faulty client can also repeat essential requests, so
+// each caller is still limited to about what it could reserve if it were alone.
 
 // Overdraft limits what [Budget.TryOverdraw] may reserve.
 type Overdraft struct {
@@ -391,11 +391,25 @@ type Overdraft struct {
 	HardLimit int
 }
 
+// DefaultOverdraft returns the overdraft for a budget of requests that complete quickly. Half of the limit remains
+// available even if two callers use all that they may.
+func DefaultOverdraft(limit int) Overdraft {
+	return Overdraft{Margin: limit / 4, HardLimit: limit * 5 / 2}
+}
+
 // NewSlotsWithOverdraft is like [NewSlots], for slots that a client needs in order to keep its locks.
 func NewSlotsWithOverdraft(name string, limit int, o Overdraft) *Budget {
 	b := NewSlots(name, limit)
 	b.overdraft = &o
 	return b
+}
+
+// TryAdmit is like [Budget.TryReserve], but falls back to [Budget.TryOverdraw] for an [Essential] request.
+func (b *Budget) TryAdmit(c Caller, class Class, size int) *Reservation {
+	if r := b.TryReserve(c, size); r != nil || class != Essential {
+		return r
+	}
+	return b.TryOverdraw(c, size)
 }
 
 // TryOverdraw returns slots beyond the caller's share, or nil. The budget must be from [NewSlotsWithOverdraft].

@@ -7,7 +7,7 @@ import (
 )
 
 // Caller identifies whom a request is charged to. It is the name of an API key, one of the constants below, or the
-// result of [CallerAt] or [Caller.ForRenewals]. It has the same meaning on every node, and is shorter than 256 bytes.
+// result of [CallerAt]. It has the same meaning on every node, and is shorter than 256 bytes.
 type Caller string
 
 // The callers that are not API keys. The name of a key cannot be empty or start with "@".
@@ -19,21 +19,15 @@ const (
 	Anonymous Caller = "@anonymous"
 	// Admin is every client of the admin socket.
 	Admin Caller = "@admin"
+	// Renewer is the part of each node that renews its holds and waiters. No client controls its rate, and it must not
+	// wait behind their requests.
+	Renewer Caller = "@renewer"
 )
 
 // CallerAt returns the caller for a remote client of an API that requires no keys.
 func CallerAt(addr netip.Addr) Caller {
 	text := append(make([]byte, 0, 64), '@')
 	return Caller(addr.WithZone("").AppendTo(text))
-}
-
-// ForRenewals returns the caller that is charged for the renewals that a node sends for c. It differs from c, so that
-// they do not wait behind c's own requests. All callers without a key have the same one.
-func (c Caller) ForRenewals() Caller {
-	if c.KeyName() == "" {
-		return Local
-	}
-	return "@renewals:" + c
 }
 
 // KeyName returns the name of the caller's API key, or "" if it has none.

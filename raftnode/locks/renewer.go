@@ -39,13 +39,13 @@ type renewer struct {
 	service *Service
 
 	mu     sync.Mutex
-	groups map[budget.Caller]*renewalGroup
+	groups map[string]*renewalGroup // by the name of the API key
 }
 
 // renewalGroup holds the leases of one API key. Each group has its own goroutine, so that a key with thousands of leases
 // cannot delay the renewals of another.
 type renewalGroup struct {
-	caller budget.Caller
+	key    string
 	wake   replica.Notifier           // signaled when a lease needs an early renewal
 	leases map[*trackedLease]struct{} // guarded by renewer.mu
 }
@@ -107,13 +107,13 @@ func newTrackedLease(c *lease.Command, hold bool, ttl time.Duration, onResult fu
 
 // add starts renewing l at its interval until remove is called.
 func (r *renewer) add(caller budget.Caller, l *trackedLease) {
-	caller = caller.ForRenewals()
+	key := caller.KeyName()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	g := r.groups[caller]
+	g := r.groups[key]
 	if g == nil {
-		g = &renewalGroup{caller: caller, wake: replica.NewNotifier(), leases: map[*trackedLease]struct{}{}}
-		r.groups[caller] = g
+		g = &renewalGroup{key: key, wake: replica.NewNotifier(), leases: map[*trackedLease]struct{}{}}
+		r.groups[key] = g
 		r.service.cfg.StartGoroutine(func() { r.run(g) })
 	}
 	g.leases[l] = struct{}{}
@@ -176,7 +176,7 @@ func (r *renewer) remove(l *trackedLease) {
 
 // run renews a group's leases until none are left or the node closes.
 func (r *renewer) run(g *renewalGroup) {
-	ctx := budget.WithCaller(r.service.ctx, g.caller)
+	ctx := budget.WithCaller(r.service.ctx, budget.Renewer)
 	ticker := time.NewTicker(renewCheckInterval)
 	defer ticker.Stop()
 	for !r.removeIfEmpty(g) {
@@ -207,7 +207,7 @@ func (r *renewer) removeIfEmpty(g *renewalGroup) bool {
 	if len(g.leases) > 0 {
 		return false
 	}
-	delete(r.groups, g.caller)
+	delete(r.groups, g.key)
 	return true
 }
 

@@ -77,7 +77,7 @@ func (s *Service) submit(ctx context.Context, sub commandSubmission) (TimedResul
 	defer s.invalidateElectionCacheFor(c, sent)()
 	r := retrier{
 		service:             s,
-		retryWhenOverloaded: sub.retryWhenOverloaded || replica.HasPriority(c.Op),
+		retryWhenOverloaded: sub.retryWhenOverloaded || budget.ClassOf(c.Op) == budget.Essential,
 		retryUntil:          sub.retryUntil,
 		firstAttempt:        sub.firstAttempt,
 	}

@@ -167,6 +167,7 @@ func (c *Conn) Propose(p *replica.Proposal) error {
 // Query sends a query to the leader and returns the result. Errors from the round trip wrap replica.ErrNotApplied.
 func (c *Conn) Query(ctx context.Context, q lease.Query) (a lease.QueryResult, err error) {
 	request := c.appendCurrentTerm(make([]byte, 0, 128))
+	request = append(request, byte(budget.ClassFrom(ctx)))
 	request = append(request, prependCaller(budget.CallerFrom(ctx), nil)...)
 	payload, err := c.roundTrip(ctx, frameQuery, lease.AppendMessage(request, &q))
 	if err != nil {

@@ -40,7 +40,7 @@ const (
 // with errUnknownRequest, and treats an unknown response kind as an unknown outcome.
 const (
 	frameCommand            byte = 1 // a caller and a lease.Command; the response is a lease.Result
-	frameQuery              byte = 2 // the sender's term, a caller and a lease.Query; the response is a lease.QueryResult
+	frameQuery              byte = 2 // the sender's term, a class, a caller and a lease.Query; the response is a lease.QueryResult
 	frameWatch              byte = 3 // a replica.Watch as JSON; the response is sent when it is outdated
 	frameUnwatch            byte = 4 // cancels the watch with this request ID; has no response
 	framePing               byte = 5 // a ping as JSON; the response is a pong
@@ -72,6 +72,14 @@ func cutCaller(payload []byte) (c budget.Caller, message []byte) {
 	}
 	end := 1 + int(payload[0])
 	return budget.Caller(payload[1:end]), payload[end:]
+}
+
+// cutClass splits off the byte that precedes the caller of a query.
+func cutClass(payload []byte) (class budget.Class, rest []byte) {
+	if len(payload) == 0 {
+		return budget.Ordinary, nil
+	}
+	return budget.Class(payload[0]), payload[1:]
 }
 
 // RequestRejectedError is the error for a request that the leader rejected, and that therefore had no effect. It wraps

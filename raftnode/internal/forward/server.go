@@ -48,7 +48,7 @@ type Server struct {
 }
 
 func (s *Server) createBudgets() {
-	s.querySlots = budget.NewSlots("forwarded_queries", maxForwardedQueries)
+	s.querySlots = budget.NewSlotsWithOverdraft("forwarded_queries", maxForwardedQueries, budget.DefaultOverdraft(maxForwardedQueries))
 	s.resultMemory = budget.New("forwarded_results", resultBudgetBytes)
 }
 
@@ -233,13 +233,14 @@ func (c *serverConn) awaitLeaderTerm() *replica.LeaderTerm {
 func (c *serverConn) handleQuery(id uint64, payload []byte) {
 	term, payload := cutTerm(payload)
 	from := replica.ReadSender{ID: raft.ServerID(c.hello.NodeID), Term: term}
+	class, payload := cutClass(payload)
 	caller, payload := cutCaller(payload)
 	var q lease.Query
 	if lease.DecodeMessage(payload, &q) != nil {
 		c.respond(id, nil, errUnknownRequest)
 		return
 	}
-	slot := c.querySlots.TryReserve(caller, 1)
+	slot := c.querySlots.TryAdmit(caller, class, 1)
 	if slot == nil {
 		c.respond(id, nil, replica.ErrQueueFull)
 		return

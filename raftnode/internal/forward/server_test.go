@@ -60,7 +60,7 @@ func TestServer_MalformedRequest_IsRejected(t *testing.T) {
 			"a ping of garbage":     {framePing, []byte{0xff}, errUnknownRequest},
 			"an unknown kind":       {77, nil, errUnknownRequest},
 			"a command":             {frameCommand, encoded, replica.ErrNotLeader},
-			"a query":               {frameQuery, lease.AppendMessage([]byte{0, 0}, &lease.Query{}), replica.ErrNotLeader},
+			"a query":               {frameQuery, lease.AppendMessage([]byte{0, 0, 0}, &lease.Query{}), replica.ErrNotLeader},
 		} {
 			if _, err := c.roundTrip(t.Context(), sent.kind, sent.payload); err != sent.want {
 				t.Errorf("%s: got %v, want %v", what, err, sent.want)

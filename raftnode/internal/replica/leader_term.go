@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"github.com/sidelock/sidelock/internal/budget"
 	"github.com/sidelock/sidelock/lease"
 )
 
@@ -172,7 +173,7 @@ func (l *LeaderTerm) Push(p *Proposal, r QueueOptions) error { return l.queue.Pu
 // RaiseFeatureLevel raises the cluster's feature level. Every node must support the new level.
 func (l *LeaderTerm) RaiseFeatureLevel(ctx context.Context, to lease.FeatureLevel) error {
 	p := Proposal{Command: lease.AppendMessage(nil, &lease.Command{Op: lease.OpConfigure, FeatureLevel: to})}
-	_, err := p.SubmitAndWait(ctx, func(p *Proposal) error { return l.Push(p, QueueOptions{MayUseReservedCapacity: true}) })
+	_, err := p.SubmitAndWait(ctx, func(p *Proposal) error { return l.Push(p, QueueOptions{Class: budget.Essential}) })
 	return err
 }
 

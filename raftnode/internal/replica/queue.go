@@ -13,10 +13,9 @@ import (
 )
 
 const (
-	maxBatchCommands     = 1024      // maximum number of commands in one log entry
-	maxBatchBytes        = 256 << 10 // maximum total size of the commands in one log entry
-	maxQueuedCommands    = 8192      // queue length at which commands without priority are rejected
-	priorityQueueReserve = 8192      // additional queue capacity for priority commands
+	maxBatchCommands  = 1024      // maximum number of commands in one log entry
+	maxBatchBytes     = 256 << 10 // maximum total size of the commands in one log entry
+	maxQueuedCommands = 8192      // queue length at which ordinary commands are rejected
 	// queueSlotBytes bounds the memory of the queue. A command counts once more for each multiple of this size.
 	queueSlotBytes = 2 << 10
 )
@@ -79,14 +78,13 @@ func (p *Proposal) Abandon(cause error) error {
 	return cause
 }
 
-// Queue is a bounded queue of commands waiting for the next batch. It reserves extra capacity for priority commands,
+// Queue is a bounded queue of commands waiting for the next batch. Essential commands may overdraw its capacity,
 // so that overload never costs a client its lease. Large value writes wait in a separate queue, so that they barely
 // delay lock operations. Each caller gets only its share of the capacity.
 //
 // All methods are safe for concurrent use.
 type Queue struct {
 	slots            *budget.Budget
-	prioritySlots    *budget.Budget
 	largeWriteMemory *budget.Budget
 
 	mu               sync.Mutex
@@ -102,8 +100,7 @@ type Queue struct {
 // NewQueue returns an empty queue.
 func NewQueue() *Queue {
 	return &Queue{
-		slots:            budget.NewSlots("commands", maxQueuedCommands),
-		prioritySlots:    budget.NewSlots("priority_commands", priorityQueueReserve),
+		slots:            budget.NewSlotsWithOverdraft("commands", maxQueuedCommands, budget.DefaultOverdraft(maxQueuedCommands)),
 		largeWriteMemory: budget.New("large_writes", maxLargeWriteQueueBytes),
 		largeWrites:      largeWriteQueue{countByLock: map[string]int{}},
 		batchLimit:       maxBatchCommands,
@@ -137,11 +134,7 @@ func (q *Queue) Push(p *Proposal, r QueueOptions) error {
 
 // reserve charges a proposal to its caller, and returns false if the caller has used up its share of the queue.
 func (q *Queue) reserve(p *Proposal) bool {
-	slots := 1 + len(p.Command)/queueSlotBytes
-	p.slot = q.slots.TryReserve(p.Caller, slots)
-	if p.slot == nil && p.opts.MayUseReservedCapacity {
-		p.slot = q.prioritySlots.TryReserve(p.Caller, slots)
-	}
+	p.slot = q.slots.TryAdmit(p.Caller, p.opts.Class, 1+len(p.Command)/queueSlotBytes)
 	if p.slot == nil || !p.opts.IsLargeWrite {
 		return p.slot != nil
 	}
@@ -258,17 +251,6 @@ func (q *Queue) Close(err error) {
 	}
 }
 
-// HasPriority reports whether a command may use the queue's reserved capacity. This applies to commands that renew
-// or release something that a client already has.
-func HasPriority(op lease.Op) bool {
-	switch op {
-	case lease.OpRenew, lease.OpRenewLease, lease.OpKeepAlive, lease.OpRelease, lease.OpRevokeLease, lease.OpEndWait,
-		lease.OpResume, lease.OpDisconnect, lease.OpDetach, lease.OpEndSilentHold, lease.OpOpenSession:
-		return true
-	}
-	return false
-}
-
 const (
 	minBatchCommands = 32                   // the lowest limit on the number of commands in one log entry
 	slowApplyTime    = 5 * time.Millisecond // an entry that is applied faster never lowers that limit
@@ -300,8 +282,8 @@ const (
 
 // QueueOptions controls how a command is scheduled in a [Queue].
 type QueueOptions struct {
-	MayUseReservedCapacity bool // the command may use the reserved capacity
-	IsLargeWrite           bool // the command writes a large value and may be overtaken
+	Class        budget.Class
+	IsLargeWrite bool // the command writes a large value and may be overtaken
 	// LockName names the lock that the command releases or whose value it writes. The command never overtakes an
 	// earlier write to that lock's value. This matters when a client writes a value and then releases the lock without
 	// waiting for the write to finish.
@@ -314,8 +296,8 @@ type QueueOptions struct {
 // QueueOptionsFor returns the queue options for a command.
 func QueueOptionsFor(c *lease.Command) QueueOptions {
 	r := QueueOptions{
-		MayUseReservedCapacity: HasPriority(c.Op),
-		IsLargeWrite:           c.NewLockValue != nil && len(c.NewLockValue.Data) > largeValueThresholdBytes,
+		Class:        budget.ClassOf(c.Op),
+		IsLargeWrite: c.NewLockValue != nil && len(c.NewLockValue.Data) > largeValueThresholdBytes,
 	}
 	switch c.Op {
 	case lease.OpStoreLockValue, lease.OpRelease, lease.OpForceRelease, lease.OpDisconnect, lease.OpEndSilentHold:

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 
@@ -14,7 +15,7 @@ func newTestProposal(size int) *Proposal {
 }
 
 // Under overload, new work is rejected before renewals and releases are.
-func TestQueue_Full_AcceptsPriorityCommands(t *testing.T) {
+func TestQueue_Full_AcceptsEssentialCommands(t *testing.T) {
 	q := NewQueue()
 	for range maxQueuedCommands {
 		if err := q.Push(newTestProposal(1), QueueOptions{}); err != nil {
@@ -24,28 +25,27 @@ func TestQueue_Full_AcceptsPriorityCommands(t *testing.T) {
 	if err := q.Push(newTestProposal(1), QueueOptions{}); !errors.Is(err, ErrQueueFull) {
 		t.Errorf("beyond the limit: %v", err)
 	}
-	for range priorityQueueReserve {
-		if err := q.Push(newTestProposal(1), QueueOptions{MayUseReservedCapacity: true}); err != nil {
+	for range maxQueuedCommands / 4 {
+		if err := q.Push(newTestProposal(1), QueueOptions{Class: budget.Essential}); err != nil {
 			t.Fatalf("a renewal was rejected: %v", err)
 		}
 	}
-	if err := q.Push(newTestProposal(1), QueueOptions{MayUseReservedCapacity: true}); !errors.Is(err, ErrQueueFull) {
+	if err := q.Push(newTestProposal(1), QueueOptions{Class: budget.Essential}); !errors.Is(err, ErrQueueFull) {
 		t.Errorf("beyond the reserve: %v", err)
 	}
 	q.TakeBatch()
-	if err := q.Push(newTestProposal(1), QueueOptions{MayUseReservedCapacity: true}); err != nil {
+	if err := q.Push(newTestProposal(1), QueueOptions{Class: budget.Essential}); err != nil {
 		t.Errorf("after a batch was taken: %v", err)
 	}
 }
 
-func TestHasPriority_CoversRenewalsAndReleases(t *testing.T) {
-	wantPriority := map[lease.Op]bool{lease.OpRenew: true, lease.OpRenewLease: true, lease.OpKeepAlive: true, lease.OpResume: true,
-		lease.OpRelease:     true,
-		lease.OpRevokeLease: true, lease.OpEndWait: true, lease.OpDisconnect: true, lease.OpDetach: true, lease.OpOpenSession: true,
-		lease.OpEndSilentHold: true}
+func TestQueueOptionsFor_RenewalsReleasesAndRemedies_AreEssential(t *testing.T) {
+	essential := []lease.Op{lease.OpRenew, lease.OpRenewLease, lease.OpKeepAlive, lease.OpResume, lease.OpRelease,
+		lease.OpRevokeLease, lease.OpEndWait, lease.OpDisconnect, lease.OpDetach, lease.OpOpenSession, lease.OpEndSilentHold,
+		lease.OpForceRelease, lease.OpConfigure}
 	for op := lease.OpOpenSession; op <= lease.OpEndSilentHold; op++ {
-		if HasPriority(op) != wantPriority[op] {
-			t.Errorf("operation %d: vital %v", op, HasPriority(op))
+		if class := QueueOptionsFor(&lease.Command{Op: op}).Class; (class == budget.Essential) != slices.Contains(essential, op) {
+			t.Errorf("operation %d has class %d", op, class)
 		}
 	}
 }
@@ -131,7 +131,7 @@ func TestQueue_Close_FailsPendingAsNotApplied(t *testing.T) {
 	if calls["waiting"] != 1 || calls["sealed"] != 0 || calls["cancelled"] != 0 {
 		t.Errorf("got calls %v, want one, for the waiting proposal", calls)
 	}
-	if err := q.Push(newTestProposal(1), QueueOptions{MayUseReservedCapacity: true}); !errors.Is(err, ErrNotApplied) {
+	if err := q.Push(newTestProposal(1), QueueOptions{Class: budget.Essential}); !errors.Is(err, ErrNotApplied) {
 		t.Errorf("a closed queue took a command: %v", err)
 	}
 }
@@ -146,13 +146,13 @@ func TestNotifyAtLen_EnoughCommands_IsSignaled(t *testing.T) {
 		t.Fatal("2 commands count as 3")
 	default:
 	}
-	q.Push(newTestProposal(1), QueueOptions{MayUseReservedCapacity: true})
+	q.Push(newTestProposal(1), QueueOptions{Class: budget.Essential})
 	<-reached
 	<-q.NotifyAtLen(3) // the commands are still queued
 }
 
 func TestQueue_FilledByTwoCallers_AcceptsAnother(t *testing.T) {
-	for _, opts := range []QueueOptions{{}, {MayUseReservedCapacity: true}, {IsLargeWrite: true, LockName: "a"}} {
+	for _, opts := range []QueueOptions{{}, {Class: budget.Essential}, {IsLargeWrite: true, LockName: "a"}} {
 		q := NewQueue()
 		command := make([]byte, 2000)
 		for _, caller := range []budget.Caller{"a", "b", "c"} {
@@ -186,7 +186,7 @@ func TestQueue_LargeCommands_AreBoundedByBytes(t *testing.T) {
 	q := NewQueue()
 	command := make([]byte, 10<<10)
 	queuedBytes := 0
-	for q.Push(&Proposal{Command: command}, QueueOptions{MayUseReservedCapacity: true}) == nil {
+	for q.Push(&Proposal{Command: command}, QueueOptions{Class: budget.Essential}) == nil {
 		queuedBytes += len(command)
 	}
 	if queuedBytes > 32<<20 {
