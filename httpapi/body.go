@@ -37,10 +37,8 @@ func readBody(c *gin.Context) ([]byte, *apierr.Problem) {
 		return nil, nil
 	}
 	maxBytes := int64(MaxBodyBytes)
-	memory := req.api.admission.Bodies
 	if req.route.largeBody {
 		maxBytes = MaxValueBodyBytes
-		memory = req.api.admission.ValueWrites
 	}
 	size := r.ContentLength
 	var start []byte
@@ -59,7 +57,7 @@ func readBody(c *gin.Context) ([]byte, *apierr.Problem) {
 		var p *apierr.Problem
 		ctx, cancel := context.WithTimeout(r.Context(), ReadTimeout) // a disconnect goes unnoticed until the body is read
 		defer cancel()
-		if req.ticket.BodyMemory, p = req.ticket.Reserve(ctx, memory, int(max(size, MaxBodyBytes))); p != nil {
+		if req.ticket.BodyMemory, p = req.ticket.Reserve(ctx, req.api.admission.Bodies, int(max(size, MaxBodyBytes))); p != nil {
 			closeConnAfterResponse(c)
 			return nil, p
 		}

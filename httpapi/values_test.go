@@ -136,7 +136,7 @@ func testManyValues(t *testing.T, path, parameter string, rejectStatus int) {
 			return grantedResult(c), nil
 		}
 		h := httpapi.New(httpapi.Config{Node: node}).Handler()
-		const share = admission.ValueWriteBudgetBytes / httpapi.MaxBodyBytes * 3 / 4
+		const share = admission.RequestBodyBudgetBytes / httpapi.MaxBodyBytes * 3 / 4
 		codes := make(chan int, 2*share)
 		for range cap(codes) {
 			go func() {

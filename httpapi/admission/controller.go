@@ -34,8 +34,7 @@ type Controller struct {
 	Watches        *budget.Budget // event streams and blocking queries
 	RoundDeletions *budget.Budget // one slot, because these commands are expensive to apply
 	StateEncoder   *budget.Budget // one slot, because hundreds of streams encoding concurrently would delay all requests
-	Bodies         *budget.Budget // bytes of large request bodies, until they are decoded
-	ValueWrites    *budget.Budget // bytes of large values, until they are stored
+	Bodies         *budget.Budget // bytes of large request bodies, until they are decoded or their values are stored
 	Reads          *budget.Budget // bytes of large results, until they are encoded
 
 	PipelineRunning *budget.Budget // non-blocking pipelined requests
@@ -97,7 +96,6 @@ func NewController(config Config) *Controller {
 	c.PipelineResumes = add(budget.New("pipeline_resumes", resumeBudgetBytes))
 	c.headers = add(budget.New("request_headers", headerBudgetBytes))
 	c.Bodies = add(budget.New("request_bodies", RequestBodyBudgetBytes))
-	c.ValueWrites = add(budget.New("value_writes", ValueWriteBudgetBytes))
 	c.Reads = add(budget.New("reads", ReadBudgetBytes))
 	c.responses = add(budget.New("responses", ResponseBudgetBytes))
 	return c

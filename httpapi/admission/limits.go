@@ -36,10 +36,8 @@ const (
 	ResponseBudgetBytes = 16 << 20
 	// headerBudgetBytes limits the total memory by which the headers of requests in progress exceed SmallHeaderBytes.
 	headerBudgetBytes = 4 << 20
-	// RequestBodyBudgetBytes limits the total size of the large request bodies that are being read.
+	// RequestBodyBudgetBytes limits the total size of the large request bodies that are being read or stored.
 	RequestBodyBudgetBytes = 8 << 20
-	// ValueWriteBudgetBytes limits the total size of the lock values that are waiting to be stored.
-	ValueWriteBudgetBytes = 8 << 20
 	// resumeBudgetBytes limits the total size of the commands in flight that resume pipelined holds. It allows about
 	// 2,000 resumes, because renewals wait behind them, and each can displace a hold that must then be withdrawn.
 	resumeBudgetBytes = 1 << 20
