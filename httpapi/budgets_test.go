@@ -17,11 +17,11 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/httpapi"
-	"github.com/sidelock/sidelock/httpapi/admission"
 	"github.com/sidelock/sidelock/httpapi/consul"
 	"github.com/sidelock/sidelock/httpapi/limits"
 	"github.com/sidelock/sidelock/internal/budget"
 	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/raftnode"
 	"github.com/sidelock/sidelock/raftnode/events"
 	"github.com/sidelock/sidelock/raftnode/locks"
 	"github.com/sidelock/sidelock/test/support/apitest"
@@ -192,7 +192,7 @@ func TestConsulList_Long_ReadsOwnKeysAndStaysWithinReservation(t *testing.T) {
 			}
 		}), 0)
 		w := writeObserver{httptest.NewRecorder(), func(size int) {
-			reserved := s.api.BudgetUsage()["reads"]["team"] * admission.ReadBudgetBytes
+			reserved := s.api.BudgetUsage()["reads"]["team"] * raftnode.ReadBudgetBytes
 			if size > 512<<10 || reserved < values*lease.MaxLockValueBytes {
 				t.Errorf("wrote %d bytes with %.0f reserved", size, reserved)
 			}

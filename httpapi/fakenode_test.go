@@ -69,6 +69,8 @@ func newFakeNode() *fakeNode {
 	}}
 }
 
+func (n *fakeNode) ReadBudget() *budget.Budget { return budget.New("reads", raftnode.ReadBudgetBytes) }
+
 func (n *fakeNode) IsReplicaLagging() bool { return n.lagging.Load() }
 
 func (n *fakeNode) EventBudgetUsage() []budget.Usage { return n.feed.BudgetUsage() }

@@ -29,6 +29,7 @@ type Node interface {
 
 	// These methods use only local state.
 	IsReplicaLagging() bool
+	ReadBudget() *budget.Budget
 	AppliedIndex() uint64
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/gin-gonic/gin"
 	"github.com/sidelock/sidelock/httpapi/keys"
+	"github.com/sidelock/sidelock/internal/budget"
 	"github.com/sidelock/sidelock/raftnode"
 	"github.com/sidelock/sidelock/test/support/apitest"
 )
@@ -16,9 +17,11 @@ import (
 // idleNode has only the methods that the middleware needs.
 type idleNode struct{ Node }
 
-func (idleNode) Status() raftnode.Status { return raftnode.Status{Name: "n1"} }
-func (idleNode) AppliedIndex() uint64    { return 1 }
-func (idleNode) IsReplicaLagging() bool  { return false }
+func (idleNode) Status() raftnode.Status    { return raftnode.Status{Name: "n1"} }
+func (idleNode) AppliedIndex() uint64       { return 1 }
+func (idleNode) ReadBudget() *budget.Budget { return budget.New("reads", raftnode.ReadBudgetBytes) }
+
+func (idleNode) IsReplicaLagging() bool { return false }
 
 // newAPIWithoutHandlers returns an API in which every route responds with 204, so that only middleware can reject a request.
 func newAPIWithoutHandlers(ring *keys.Keyring) *API {

@@ -20,6 +20,7 @@ type Config struct {
 	// ConnectionLimit is the maximum number of client connections. The request limit is lower, so that some
 	// connections always remain for renewals, releases and probes.
 	ConnectionLimit  int
+	Reads            *budget.Budget // from [raftnode.Node.ReadBudget]
 	Keys             *keys.Keyring
 	IsReplicaLagging func() bool
 	// RecordRejection counts a rejection by the names of the budget and the API key. It must not block.
@@ -33,7 +34,6 @@ type Config struct {
 type Controller struct {
 	Watches        *budget.Budget // event streams and blocking queries
 	RoundDeletions *budget.Budget // one slot, because these commands are expensive to apply
-	StateEncoder   *budget.Budget // one slot, because hundreds of streams encoding concurrently would delay all requests
 	Bodies         *budget.Budget // bytes of large request bodies, until they are decoded or their values are stored
 	Reads          *budget.Budget // bytes of large results, until they are encoded
 
@@ -86,7 +86,6 @@ func NewController(config Config) *Controller {
 	c.readPipelines = add(budget.NewSlots("read_pipelines", min(maxReadPipelines, max(1, connections/16))))
 	c.RoundDeletions = add(budget.New("round_deletions", 1))
 	c.scrapes = add(budget.New("scrapes", maxScrapes))
-	c.StateEncoder = add(budget.New("state_encoder", 1))
 	c.runQueue = add(budget.New("run_queue", maxYielding))
 	c.PipelineRunning = add(budget.NewSlotsWithOverdraft("pipeline_requests", MaxPipelineRunningRequests,
 		budget.DefaultOverdraft(MaxPipelineRunningRequests)))
@@ -96,7 +95,7 @@ func NewController(config Config) *Controller {
 	c.PipelineResumes = add(budget.New("pipeline_resumes", resumeBudgetBytes))
 	c.headers = add(budget.New("request_headers", headerBudgetBytes))
 	c.Bodies = add(budget.New("request_bodies", RequestBodyBudgetBytes))
-	c.Reads = add(budget.New("reads", ReadBudgetBytes))
+	c.Reads = add(config.Reads)
 	c.responses = add(budget.New("responses", ResponseBudgetBytes))
 	return c
 }

@@ -29,8 +29,6 @@ const (
 
 // Limits on the memory that one sidecar spends on large requests and responses.
 const (
-	// ReadBudgetBytes limits the memory of the large results that are being read and encoded.
-	ReadBudgetBytes = 32 << 20
 	// ResponseBudgetBytes limits the total size of the large responses and stream frames that are being sent. When it
 	// is exceeded, the slowest client of the caller that uses most is disconnected.
 	ResponseBudgetBytes = 16 << 20

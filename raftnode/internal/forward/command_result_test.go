@@ -5,16 +5,17 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sidelock/sidelock/internal/budget"
 	"github.com/sidelock/sidelock/lease"
 )
 
 func TestCommandResult_ManyReleasedClaims_IsChargedUntilWritten(t *testing.T) {
 	c := &serverConn{Server: new(Server), writer: newFrameWriter(nil)}
-	c.createBudgets()
+	c.Reads = budget.New("reads", 1<<20)
 	c.sendCommandResult(1, "a", &lease.Result{ReleasedClaims: []lease.Claim{{Name: strings.Repeat("x", lease.SmallResultBytes)}}}, nil)
-	before := c.resultMemory.Used()
+	before := c.Reads.Used()
 	c.writer.appendResultsLocked(nil)
-	if after := c.resultMemory.Used(); before < lease.SmallResultBytes || after != 0 {
+	if after := c.Reads.Used(); before < lease.SmallResultBytes || after != 0 {
 		t.Errorf("%d bytes were charged before the write, and %d after it", before, after)
 	}
 }

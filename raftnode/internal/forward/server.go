@@ -27,9 +27,7 @@ const (
 	maxAsyncRequestsPerConn = 1 << 15                // limit on the slow requests in progress on one connection
 	leaderReadyTimeout      = 100 * time.Millisecond // how long a request waits for a new leader to become ready
 
-	// These limits apply to all connections together.
-	maxForwardedQueries = 8192
-	resultBudgetBytes   = 32 << 20
+	maxForwardedQueries = 8192 // for all connections together
 )
 
 // Server handles requests forwarded by other nodes while this node is the leader. All exported fields are required.
@@ -37,19 +35,18 @@ const (
 type Server struct {
 	Peers   *clusterview.Table
 	Replica *replica.Replica
+	Reads   *budget.Budget // bytes of large results, until they are written
 	// RemoveMember removes a member and blocks until it has been removed.
 	RemoveMember func(ctx context.Context, id string) error
 
 	cache pongCache
 
-	initBudgets  sync.Once
-	querySlots   *budget.Budget // forwarded queries, until their results are written
-	resultMemory *budget.Budget // those results that are not small
+	initOnce   sync.Once
+	querySlots *budget.Budget // forwarded queries, until their results are written
 }
 
-func (s *Server) createBudgets() {
+func (s *Server) createQuerySlots() {
 	s.querySlots = budget.NewSlotsWithOverdraft("forwarded_queries", maxForwardedQueries, budget.DefaultOverdraft(maxForwardedQueries))
-	s.resultMemory = budget.New("forwarded_results", resultBudgetBytes)
 }
 
 // serverConn is the leader's side of one forwarding connection.
@@ -68,7 +65,7 @@ type serverConn struct {
 // Serve handles the requests on one connection until the connection fails. Canceling ctx cancels the requests in
 // progress.
 func (s *Server) Serve(ctx context.Context, conn net.Conn, h peer.Hello) {
-	s.initBudgets.Do(s.createBudgets)
+	s.initOnce.Do(s.createQuerySlots)
 	ctx, cancel := context.WithCancel(ctx)
 	s.Peers.RecordConnOpened(h)
 	defer s.Peers.RecordConnClosed(h)
@@ -185,7 +182,7 @@ func (c *serverConn) sendCommandResult(id uint64, caller budget.Caller, res *lea
 		c.respond(id, encoded, err)
 		return
 	}
-	memory := c.resultMemory.ForceReserve(caller, len(encoded))
+	memory := c.Reads.ForceReserve(caller, len(encoded))
 	c.writer.sendResult(caller, resultFrame{id: id, payload: encoded, dequeued: memory.Release, ofCommand: true})
 }
 
@@ -289,7 +286,7 @@ func (c *serverConn) evaluateQuery(caller budget.Caller, q lease.Query, from rep
 	if result, err = read.Query(caller, small); !result.TooLarge || small.MaxBytes == q.MaxBytes {
 		return result, nil, err
 	}
-	memory = c.resultMemory.Reserve(c.ctx, caller, 2*expectedBytes) // for the result and its encoding
+	memory = c.Reads.Reserve(c.ctx, caller, 2*expectedBytes) // for the result and its encoding
 	if memory == nil {
 		return result, nil, replica.ErrQueueFull
 	}
