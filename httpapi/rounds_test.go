@@ -3,16 +3,13 @@ package httpapi_test
 import (
 	"context"
 	"io"
-	"net/http/httptest"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sidelock/sidelock/httpapi"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
 	"github.com/sidelock/sidelock/raftnode/locks"
-	"github.com/sidelock/sidelock/test/support/apitest"
 )
 
 func TestAcquire_RoundOptions_ReachCommand(t *testing.T) {
@@ -52,30 +49,4 @@ func TestForgetRounds_ManyLocks_RepeatsCommand(t *testing.T) {
 	}
 	counts = []int{lease.MaxHistoriesForgottenPerCommand}
 	wantRejection(t, doRequest(t, api.AdminHandler(), formRequest("DELETE", "/v1/rounds", "prefix=a")), 504, "outcome_unknown")
-}
-
-func TestForgetRounds_Flood_RunsOneAtATimeAndKeysTakeTurns(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		node := newFakeNode()
-		node.do = func(ctx context.Context, _ lease.Command) (locks.TimedResult, error) {
-			select {
-			case <-time.After(300 * time.Millisecond):
-			case <-ctx.Done():
-			}
-			return locks.TimedResult{}, ctx.Err()
-		}
-		s := newSharedSidecar(t, node, 0)
-		const target = "/v1/rounds?prefix=team-a."
-		ctx, disconnect := context.WithCancel(t.Context())
-		go s.handler.ServeHTTP(httptest.NewRecorder(), withKey(formRequest("DELETE", target, "").WithContext(ctx), apitest.AdminKey))
-		synctest.Wait()
-		disconnect() // its command still runs
-		s.flood(20, apitest.AdminKey, "DELETE", target)
-		if got := node.proposed(); got != 1 {
-			t.Errorf("%d commands are in flight, want 1", got)
-		}
-		if w := s.do(victimKey, formRequest("DELETE", target, "")); w.Code != 200 {
-			t.Errorf("another key got status %d: %s", w.Code, w.Body)
-		}
-	})
 }

@@ -32,10 +32,9 @@ type Config struct {
 //
 // A field is exported if a request can turn out to need it after its [Ticket] was admitted.
 type Controller struct {
-	Watches        *budget.Budget // event streams and blocking queries
-	RoundDeletions *budget.Budget // one slot, because these commands are expensive to apply
-	Bodies         *budget.Budget // bytes of large request bodies, until they are decoded or their values are stored
-	Reads          *budget.Budget // bytes of large results, until they are encoded
+	Watches *budget.Budget // event streams and blocking queries
+	Bodies  *budget.Budget // bytes of large request bodies, until they are decoded or their values are stored
+	Reads   *budget.Budget // bytes of large results, until they are encoded
 
 	PipelineRunning *budget.Budget // non-blocking pipelined requests
 	PipelineWaiting *budget.Budget // pipelined requests that wait for a lock
@@ -84,7 +83,6 @@ func NewController(config Config) *Controller {
 	c.streams = add(budget.NewSlotsWithOverdraft("streams", MaxStreams-reservedStreams,
 		budget.Overdraft{Margin: reservedStreams, HardLimit: maxStreamsWithResumed}))
 	c.readPipelines = add(budget.NewSlots("read_pipelines", min(maxReadPipelines, max(1, connections/16))))
-	c.RoundDeletions = add(budget.New("round_deletions", 1))
 	c.scrapes = add(budget.New("scrapes", maxScrapes))
 	c.runQueue = add(budget.New("run_queue", maxYielding))
 	c.PipelineRunning = add(budget.NewSlotsWithOverdraft("pipeline_requests", MaxPipelineRunningRequests,

@@ -122,3 +122,12 @@ func TestPush_BulkQueueFull_AcceptsOtherCommands(t *testing.T) {
 		t.Errorf("after a batch was taken: %v", err)
 	}
 }
+
+func TestTake_ForgetRounds_RunsOnePerEntryAndIsOvertaken(t *testing.T) {
+	r := newQueueFixture(t)
+	for _, name := range []string{"f1", "f2"} {
+		r.push(name, lease.Command{Op: lease.OpForgetRounds, Kind: lease.KindLock, Prefix: "jobs/"})
+	}
+	r.pushAcquire("a", "a")
+	r.wantBatches("a", "f1", "f2")
+}

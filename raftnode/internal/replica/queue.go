@@ -122,7 +122,7 @@ func (q *Queue) Push(p *Proposal, r QueueOptions) error {
 		return q.closeErr
 	case !q.reserve(p):
 		return ErrQueueFull
-	case r.IsLargeWrite || q.largeWrites.countByLock[r.LockName] > 0:
+	case r.IsLargeWrite || r.LockName != "" && q.largeWrites.countByLock[r.LockName] > 0:
 		q.largeWrites.push(p)
 	default:
 		q.proposals = append(q.proposals, p)
@@ -283,7 +283,7 @@ const (
 // QueueOptions controls how a command is scheduled in a [Queue].
 type QueueOptions struct {
 	Class        budget.Class
-	IsLargeWrite bool // the command writes a large value and may be overtaken
+	IsLargeWrite bool // the command writes a large value or many locks, and may be overtaken
 	// LockName names the lock that the command releases or whose value it writes. The command never overtakes an
 	// earlier write to that lock's value. This matters when a client writes a value and then releases the lock without
 	// waiting for the write to finish.
@@ -307,6 +307,8 @@ func QueueOptionsFor(c *lease.Command) QueueOptions {
 		if c.Restore != nil && c.Restore.Record.Value != nil {
 			r.IsLargeWrite = len(c.Restore.Record.Value.Data) > largeValueThresholdBytes
 		}
+	case lease.OpForgetRounds: // examines every lock with rounds under a prefix, which can take milliseconds
+		r.IsLargeWrite = true
 	case lease.OpAcquire:
 		if c.NewLockValue != nil {
 			r.LockName = c.Name
@@ -330,7 +332,7 @@ type largeWriteQueue struct {
 func (l *largeWriteQueue) push(p *Proposal) {
 	for _, earlier := range slices.Backward(l.proposals) {
 		p.round = earlier.round + 1
-		if earlier.Caller == p.Caller || earlier.opts.LockName == p.opts.LockName {
+		if earlier.Caller == p.Caller || p.opts.LockName != "" && earlier.opts.LockName == p.opts.LockName {
 			break
 		}
 	}
