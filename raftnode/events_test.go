@@ -1,3 +1,5 @@
+// These tests cover event streams, on members and through proxies.
+
 package raftnode
 
 import (
@@ -5,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -205,6 +208,28 @@ func TestSubscribe_PartitionedBeforePosition_IsRejected(t *testing.T) {
 	})
 }
 
+func TestSubscribe_Filter_DeliversOnlyMatchingEvents(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		sub, err := tc.follower().runningNode().Subscribe(timeoutCtx(time.Second), nil, events.Filter{ResourceKind: lease.KindElection, Prefix: "app."})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if d, err := sub.Next(timeoutCtx(time.Second)); err != nil || d.Snapshot == nil {
+			t.Fatalf("%+v %v", d, err)
+		}
+		tc.mustAcquire(tc.hosts[0], lockCommand("app.l", "a", time.Hour, 1))
+		tc.mustAcquire(tc.hosts[0], candidateCommand("other", "b", time.Hour, 2))
+		tc.mustAcquire(tc.hosts[0], candidateCommand("app.e", "c", time.Hour, 3))
+		d, err := sub.Next(timeoutCtx(time.Second))
+		if err != nil || len(d.Events) != 1 || d.Events[0].Name != "app.e" || d.Events[0].Type != lease.EventGranted {
+			t.Errorf("%+v %v", d, err)
+		}
+		if _, err := sub.Next(timeoutCtx(time.Second)); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("more than was asked for: %v", err)
+		}
+	})
+}
+
 func TestSubscription_Partition_ReportsAge(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
 		h := tc.follower()
@@ -226,24 +251,98 @@ func TestSubscription_Partition_ReportsAge(t *testing.T) {
 	})
 }
 
-func TestSubscribe_Filter_DeliversOnlyMatchingEvents(t *testing.T) {
-	runCluster(t, 3, func(tc *testCluster) {
-		sub, err := tc.follower().runningNode().Subscribe(timeoutCtx(time.Second), nil, events.Filter{ResourceKind: lease.KindElection, Prefix: "app."})
-		if err != nil {
-			t.Fatal(err)
+// eventsAfter returns the events of the log after a position, as "ID kind name".
+func (tc *testCluster) eventsAfter(after string) (all []string) {
+	from, _ := events.ParseID(after)
+	ordinal, index := uint32(0), uint64(0)
+	for _, e := range tc.appliedLog.replay(nil).events {
+		if e.index != index {
+			ordinal, index = 0, e.index
 		}
-		if d, err := sub.Next(timeoutCtx(time.Second)); err != nil || d.Snapshot == nil {
-			t.Fatalf("%+v %v", d, err)
+		ordinal++
+		if id := (events.ID{Index: e.index, Ordinal: ordinal}); !id.Before(from) {
+			all = append(all, fmt.Sprintf("%v %v %s", id, e.Type, e.Name))
 		}
-		tc.mustAcquire(tc.hosts[0], lockCommand("app.l", "a", time.Hour, 1))
-		tc.mustAcquire(tc.hosts[0], candidateCommand("other", "b", time.Hour, 2))
-		tc.mustAcquire(tc.hosts[0], candidateCommand("app.e", "c", time.Hour, 3))
-		d, err := sub.Next(timeoutCtx(time.Second))
-		if err != nil || len(d.Events) != 1 || d.Events[0].Name != "app.e" || d.Events[0].Type != lease.EventGranted {
-			t.Errorf("%+v %v", d, err)
-		}
-		if _, err := sub.Next(timeoutCtx(time.Second)); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("more than was asked for: %v", err)
-		}
+	}
+	return all
+}
+
+// A proxy passes on the event stream of a member. This test reads that stream while each member fails in turn (P12).
+func TestProxyEvents_MembersFail_ResumesWithoutGap(t *testing.T) {
+	for what, fault := range map[string]func(*testCluster, *testHost){
+		"stopped": func(_ *testCluster, h *testHost) { h.stop() },
+		"cut off": func(tc *testCluster, h *testHost) { tc.isolate(h) },
+		"cut off from members": func(tc *testCluster, h *testHost) {
+			tc.net.Partition(h.name, slices.DeleteFunc(tc.memberNames(tc.hostWithRole(Proxy)),
+				func(name string) bool { return name == h.name })...)
+		},
+	} {
+		t.Run(what, func(t *testing.T) {
+			runCluster(t, 5, func(tc *testCluster) {
+				tc.awaitRoles(20*time.Second, 3, 0, 2)
+				proxy := tc.hostWithRole(Proxy)
+				r := &eventStreamReader{cluster: tc, from: proxy}
+				ctx, stop := context.WithCancel(context.Background())
+				done := make(chan struct{})
+				defer stop()
+				go func() { defer close(done); r.run(ctx) }()
+				tc.eventually(5*time.Second, "the stream starts", func() bool {
+					r.mu.Lock()
+					defer r.mu.Unlock()
+					return r.states > 0
+				})
+				acts := 0
+				act := func(limit time.Duration) {
+					acts++
+					owner := fmt.Sprintf("owner%d", acts)
+					tc.eventually(20*time.Second, "a lock is granted", func() bool {
+						out, err := proxy.runningNode().Do(timeoutCtx(time.Second), lockCommand(owner, owner, time.Hour, 1))
+						return err == nil && out.State == lease.ClaimHolding
+					})
+					tc.eventually(limit, "the stream reports the grant to "+owner, func() bool { return r.sawGrant(owner) })
+				}
+				act(time.Second)
+				for _, name := range tc.memberNames(proxy) {
+					h := tc.hosts[slices.IndexFunc(tc.hosts, func(h *testHost) bool { return h.name == name })]
+					fault(tc, h)
+					act(25 * time.Second) // a proxy gives up on an unreachable member after 20s
+					tc.net.HealAll()
+					if h.runningNode() == nil {
+						h.start()
+					}
+					tc.awaitRoles(20*time.Second, 3, 0, 2)
+				}
+				act(time.Second)
+				stop()
+				<-done
+				var got []string
+				for _, l := range r.lines {
+					got = append(got, l.ID+" "+l.Event+" "+l.Name)
+				}
+				want := tc.eventsAfter(r.stateID)
+				if r.states != 1 || len(got) < acts || len(got) > len(want) || !slices.Equal(got, want[:len(got)]) {
+					t.Errorf("after %d states, %d events:\n%v\nthe log has %d:\n%v", r.states, len(got), got, len(want), want)
+				}
+			}, withThreeVoters(0), func(tc *testCluster) { tc.servesAPI = true })
+		})
+	}
+}
+
+func TestProxyEvents_ProxyBecomesMember_AlwaysHasSource(t *testing.T) {
+	runClusterWithProxies(t, func(tc *testCluster, proxy, other *testHost) {
+		other.stop() // leave only one proxy to promote
+		tc.hostWithRole(Voter).stop()
+		n := proxy.runningNode()
+		tc.eventually(30*time.Second, "it serves events from its own replica", func() bool {
+			_, err := n.Subscribe(timeoutCtx(time.Second), nil, events.Filter{})
+			if err != nil && !errors.Is(err, ErrNoReplica) {
+				tc.t.Fatalf("the subscription was rejected: %v", err)
+			}
+			// A request needs upstreams even if the replica catches up just after Subscribe has failed.
+			if len(n.EventUpstreams()) == 0 {
+				tc.t.Fatal("there is no member to stream events from")
+			}
+			return err == nil
+		})
 	})
 }

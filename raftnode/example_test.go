@@ -1,3 +1,5 @@
+// This example shows how to run a node inside a Go program.
+
 package raftnode_test
 
 import (

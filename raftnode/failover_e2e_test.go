@@ -1,5 +1,7 @@
 //go:build e2e
 
+// These slower tests cover changes of the Raft leader, and voters that are still replaying their log.
+
 package raftnode
 
 import (
@@ -10,6 +12,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 	"github.com/sidelock/sidelock/test/support/testenv"
 )
@@ -28,6 +31,84 @@ func TestFailover_LeaderKilled_OpensFewConnections(t *testing.T) {
 			tc.awaitReady()
 		}
 	})
+}
+
+// Only a replay costs a voter its precedence. If waiting did, both survivors could campaign simultaneously.
+func TestFailover_GreaterIDNoticesLate_NoSplitVote(t *testing.T) {
+	for late := LANTiming.HeartbeatTimeout / 4; late < LANTiming.HeartbeatTimeout/4+16*time.Millisecond; late += 2 * time.Millisecond {
+		t.Run(late.String(), func(t *testing.T) {
+			runCluster(t, 3, func(tc *testCluster) {
+				leader, followers := tc.leader(), tc.followersByPrecedence()
+				tc.net.Delay(leader.name, followers[0].name, late)
+				tc.net.Delay(followers[0].name, followers[1].name, 3*time.Millisecond)
+				tc.net.Delay(followers[1].name, followers[0].name, 3*time.Millisecond)
+				tc.sleep(5 * time.Second)
+				term := leader.runningNode().Status().Term
+				leader.kill()
+				took := tc.timeToGrant(followers[1])
+				if now := tc.leader().runningNode().Status().Term; now != term+1 {
+					t.Errorf("granted after %v, in term %d after %d", took, now, term)
+				}
+			}, func(tc *testCluster) { tc.timing = LANTiming })
+		})
+	}
+}
+
+// The cluster is idle, so that nothing but heartbeats tells the followers that the leader is alive. Some elections are
+// unavoidable, because a few consecutive losses make the leader's lease expire.
+func TestFailover_PacketLoss_FewElections(t *testing.T) {
+	forEachClusterShape(t, func(tc *testCluster, _ int) {
+		rng := testenv.Rand(tc.t)
+		for _, from := range tc.hosts {
+			for _, to := range tc.hosts {
+				tc.net.SetLoss(from.name, to.name, 0.1, rng.Uint64())
+			}
+		}
+		begin, elections := time.Now(), 0
+		few := mostTrialsSucceed(trials(24), func() bool {
+			term := tc.highestTerm()
+			if tc.sleep(5 * time.Second); tc.highestTerm() != term {
+				elections++ // a split vote is part of the same election
+				return false
+			}
+			return true
+		})
+		tc.t.Logf("%d elections in %v", elections, time.Since(begin))
+		if !few {
+			tc.t.Error("want fewer than 6 elections per minute")
+		}
+	})
+}
+
+// Raft ignores the request for an early election on a voter that its own timer has made a candidate, so the other voter
+// must not yield to it.
+func TestFailover_OtherVoterIsCandidate_DoesNotWaitForIt(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		var took []time.Duration
+		fast := mostTrialsSucceed(11, func() bool {
+			tc.sleep(3 * time.Second)
+			leader := tc.leader()
+			followers := slices.DeleteFunc(slices.Clone(tc.hosts), func(h *testHost) bool { return h == leader })
+			slices.SortFunc(followers, func(a, b *testHost) int { return cmp.Compare(a.runningNode().raftID(), b.runningNode().raftID()) })
+			preferred := followers[1]
+			tc.net.Partition(leader.name, preferred.name)
+			tc.eventually(2*time.Second, "the voter is a candidate", func() bool {
+				return preferred.runningNode().replica.Instance().Raft.State() == raft.Candidate
+			})
+			start := time.Now()
+			tc.net.Kill(leader.name) // closing the node itself takes a while
+			tc.awaitNewLeader(leader)
+			took = append(took, time.Since(start))
+			leader.kill()
+			tc.net.HealAll()
+			leader.start()
+			tc.awaitReady()
+			return took[len(took)-1] < tc.timing.HeartbeatTimeout/2
+		})
+		if !fast {
+			t.Errorf("a new leader took over after %v, want a median below %v", took, tc.timing.HeartbeatTimeout/2)
+		}
+	}, func(tc *testCluster) { tc.timing = LANTiming })
 }
 
 // Two voters that are far apart each collect a quorum of pre-votes long before the other's rejection arrives.
@@ -70,6 +151,24 @@ func TestRaftElection_DistantVoters_NoSplitVote(t *testing.T) {
 	}, func(tc *testCluster) { tc.timing = WANTiming })
 }
 
+// Two elections fail while the leaving voter is partitioned, so its term is two behind.
+func TestRaftElection_OthersAreTermsAhead_DemotedVoterLeads(t *testing.T) {
+	runCluster(t, 4, func(tc *testCluster) {
+		leader, leaves := tc.crashLeaderDuringDemotion()
+		tc.isolate(leaves)
+		tc.sleep(time.Second)
+		for _, h := range tc.hosts { // an election without a quorum
+			if h != leader && h != leaves {
+				h.runningNode().replica.Instance().Transport.StartElection()
+				tc.sleep(50 * time.Millisecond)
+			}
+		}
+		tc.sleep(15 * time.Second) // let requests to the partitioned node time out
+		tc.net.HealAll()
+		tc.eventually(5*time.Minute, "a Raft leader", func() bool { return tc.leader() != nil })
+	}, withThreeVoters(1), withWANTiming)
+}
+
 func TestReplay_LeaderStops_UpToDateVoterTakesOver(t *testing.T) {
 	for name, end := range map[string]func(*testHost){"killed": (*testHost).kill, "stopped": (*testHost).stop} {
 		for _, size := range []int{3, 5} {
@@ -87,45 +186,6 @@ func TestReplay_LeaderStops_UpToDateVoterTakesOver(t *testing.T) {
 			})
 		}
 	}
-}
-
-// Only a replay costs a voter its precedence. If waiting did, both survivors could campaign simultaneously.
-func TestFailover_GreaterIDNoticesLate_NoSplitVote(t *testing.T) {
-	for late := LANTiming.HeartbeatTimeout / 4; late < LANTiming.HeartbeatTimeout/4+16*time.Millisecond; late += 2 * time.Millisecond {
-		t.Run(late.String(), func(t *testing.T) {
-			runCluster(t, 3, func(tc *testCluster) {
-				leader, followers := tc.leader(), tc.followersByPrecedence()
-				tc.net.Delay(leader.name, followers[0].name, late)
-				tc.net.Delay(followers[0].name, followers[1].name, 3*time.Millisecond)
-				tc.net.Delay(followers[1].name, followers[0].name, 3*time.Millisecond)
-				tc.sleep(5 * time.Second)
-				term := leader.runningNode().Status().Term
-				leader.kill()
-				took := tc.timeToGrant(followers[1])
-				if now := tc.leader().runningNode().Status().Term; now != term+1 {
-					t.Errorf("granted after %v, in term %d after %d", took, now, term)
-				}
-			}, func(tc *testCluster) { tc.timing = LANTiming })
-		})
-	}
-}
-
-// Two elections fail while the leaving voter is partitioned, so its term is two behind.
-func TestRaftElection_OthersAreTermsAhead_DemotedVoterLeads(t *testing.T) {
-	runCluster(t, 4, func(tc *testCluster) {
-		leader, leaves := tc.crashLeaderDuringDemotion()
-		tc.isolate(leaves)
-		tc.sleep(time.Second)
-		for _, h := range tc.hosts { // an election without a quorum
-			if h != leader && h != leaves {
-				h.runningNode().replica.Instance().Transport.StartElection()
-				tc.sleep(50 * time.Millisecond)
-			}
-		}
-		tc.sleep(15 * time.Second) // let requests to the partitioned node time out
-		tc.net.HealAll()
-		tc.eventually(5*time.Minute, "a Raft leader", func() bool { return tc.leader() != nil })
-	}, withThreeVoters(1), withWANTiming)
 }
 
 // After a long downtime, the leader still considers the member unreachable when it first responds.
@@ -199,63 +259,6 @@ func TestDiscovery_MembersKnowOnlyProxy_FindEachOther(t *testing.T) {
 			}, withThreeVoters(0))
 		})
 	}
-}
-
-// The cluster is idle, so that nothing but heartbeats tells the followers that the leader is alive. Some elections are
-// unavoidable, because a few consecutive losses make the leader's lease expire.
-func TestFailover_PacketLoss_FewElections(t *testing.T) {
-	forEachClusterShape(t, func(tc *testCluster, _ int) {
-		rng := testenv.Rand(tc.t)
-		for _, from := range tc.hosts {
-			for _, to := range tc.hosts {
-				tc.net.SetLoss(from.name, to.name, 0.1, rng.Uint64())
-			}
-		}
-		begin, elections := time.Now(), 0
-		few := mostTrialsSucceed(trials(24), func() bool {
-			term := tc.highestTerm()
-			if tc.sleep(5 * time.Second); tc.highestTerm() != term {
-				elections++ // a split vote is part of the same election
-				return false
-			}
-			return true
-		})
-		tc.t.Logf("%d elections in %v", elections, time.Since(begin))
-		if !few {
-			tc.t.Error("want fewer than 6 elections per minute")
-		}
-	})
-}
-
-// Raft ignores the request for an early election on a voter that its own timer has made a candidate, so the other voter
-// must not yield to it.
-func TestFailover_OtherVoterIsCandidate_DoesNotWaitForIt(t *testing.T) {
-	runCluster(t, 3, func(tc *testCluster) {
-		var took []time.Duration
-		fast := mostTrialsSucceed(11, func() bool {
-			tc.sleep(3 * time.Second)
-			leader := tc.leader()
-			followers := slices.DeleteFunc(slices.Clone(tc.hosts), func(h *testHost) bool { return h == leader })
-			slices.SortFunc(followers, func(a, b *testHost) int { return cmp.Compare(a.runningNode().raftID(), b.runningNode().raftID()) })
-			preferred := followers[1]
-			tc.net.Partition(leader.name, preferred.name)
-			tc.eventually(2*time.Second, "the voter is a candidate", func() bool {
-				return preferred.runningNode().replica.Instance().Raft.State() == raft.Candidate
-			})
-			start := time.Now()
-			tc.net.Kill(leader.name) // closing the node itself takes a while
-			tc.awaitNewLeader(leader)
-			took = append(took, time.Since(start))
-			leader.kill()
-			tc.net.HealAll()
-			leader.start()
-			tc.awaitReady()
-			return took[len(took)-1] < tc.timing.HeartbeatTimeout/2
-		})
-		if !fast {
-			t.Errorf("a new leader took over after %v, want a median below %v", took, tc.timing.HeartbeatTimeout/2)
-		}
-	}, func(tc *testCluster) { tc.timing = LANTiming })
 }
 
 // Nodes with slow disks and default settings start together. Each vote takes two syncs.

@@ -1,3 +1,5 @@
+// These tests cover holds, which the sidecar renews for as long as their client stays connected.
+
 package raftnode
 
 import (
@@ -9,38 +11,6 @@ import (
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/locks"
 )
-
-// These options close a hold as a client disconnect does.
-var (
-	disconnectWhileHolding = locks.CloseOptions{Release: true, GrantDelivered: true, CancelEarlierAcquires: true}
-	disconnectWhileWaiting = locks.CloseOptions{Release: true, CancelEarlierAcquires: true}
-)
-
-func (tc *testCluster) mustOpenHold(h *testHost, c lease.Command, wait time.Duration) locks.Hold {
-	tc.t.Helper()
-	hold, out, err := h.runningNode().Hold(timeoutCtx(5*time.Second), c, wait)
-	if err != nil || hold == nil {
-		tc.t.Fatalf("%s cannot hold %s: %+v %v", c.Owner, c.Name, out, err)
-	}
-	return hold
-}
-
-// awaitHoldState waits until a hold reaches the given claim state and returns its full state.
-func (tc *testCluster) awaitHoldState(h locks.Hold, standing lease.ClaimState, limit time.Duration, what string) locks.HoldState {
-	tc.t.Helper()
-	var now locks.HoldState
-	tc.eventually(limit, what, func() bool {
-		now = h.State()
-		return now.ClaimState == standing
-	})
-	return now
-}
-
-func candidateCommand(name, who string, ttl time.Duration, attempt uint64) lease.Command {
-	c := lockCommand(name, who, ttl, attempt)
-	c.Kind = lease.KindElection
-	return c
-}
 
 func TestHold_LastsUntilClientDisconnects(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
@@ -491,8 +461,22 @@ func TestHold_WaitsThroughTwoSidecars_KeepsOneClaim(t *testing.T) {
 	})
 }
 
-// holdCounts counts the holds of both kinds.
-func (h *testHost) holdCounts() locks.HoldCounts {
-	a, b := h.runningNode().HoldCounts(lease.KindLock), h.runningNode().HoldCounts(lease.KindElection)
-	return locks.HoldCounts{Waiting: a.Waiting + b.Waiting, Holding: a.Holding + b.Holding}
+// A hold that does not wait also leaves the queue.
+func TestHold_WithoutWaitAfterSidecarCrash_LeavesQueue(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		tc.mustAcquire(tc.leader(), lockCommand("a", "x", time.Hour, 1))
+		first := tc.follower()
+		if _, _, err := first.runningNode().Hold(timeoutCtx(time.Second), lockCommand("a", "gone", time.Minute, 11), -1); err != nil {
+			t.Fatal(err)
+		}
+		tc.awaitQueueLength("a", 1)
+		first.crash()
+		h, out, err := tc.leader().runningNode().Hold(timeoutCtx(time.Second), lockCommand("a", "gone", time.Minute, 12), 0)
+		if err != nil || h != nil || out.Code != lease.LockHeld {
+			t.Fatalf("%+v, %v", out, err)
+		}
+		if info := tc.lockInfo("a"); info.QueueLength != 0 {
+			t.Errorf("still in the queue: %+v", info.Queue)
+		}
+	})
 }

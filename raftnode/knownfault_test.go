@@ -1,5 +1,7 @@
 //go:build knownfault
 
+// This test demonstrates a known limitation, so it is expected to fail.
+
 package raftnode
 
 import (

@@ -1,3 +1,5 @@
+// These tests cover linearizable reads, local reads and blocking queries.
+
 package raftnode
 
 import (
@@ -5,19 +7,18 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/raft"
+
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/internal/forward"
+	"github.com/sidelock/sidelock/raftnode/internal/replica"
 	"github.com/sidelock/sidelock/raftnode/locks"
 )
-
-// withWANTiming selects a timing whose leader lease is long enough for a deposed leader to consider itself the leader
-// for a while.
-func withWANTiming(tc *testCluster) { tc.timing = WANTiming }
 
 // A leader that is partitioned in one or both directions serves no linearizable reads. Every later read reflects what
 // was acknowledged during the partition (P11).
@@ -123,8 +124,6 @@ func checkDeposedLeaderReads(tc *testCluster, cut func(*testCluster, *testHost),
 	}
 	tc.awaitReady()
 }
-
-var leaderQuery = lease.Query{Type: lease.QueryResource, Kind: lease.KindElection, Name: "e"}
 
 // countRoundTrips returns how many consecutive round trips between nodes a query takes.
 func (tc *testCluster) countRoundTrips(h *testHost, q lease.Query) int {
@@ -254,6 +253,38 @@ func TestLinearizableRead_FollowerAppliedFirst_ReflectsEntry(t *testing.T) {
 	})
 }
 
+// A leader that has lost its quorum returns an error which promises that nothing happened.
+func TestLinearizableRead_LeaderWithoutQuorum_IsRejected(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		l := tc.leader()
+		tc.isolate(l)
+		_, _, err := l.runningNode().Query(timeoutCtx(1500*time.Millisecond), lease.Query{Type: lease.QueryList, Kind: lease.KindLock,
+			PageSize: 1}, locks.Linearizable)
+		if c := errorCode(err); c != CodeNoQuorum && c != CodeNoLeader {
+			t.Errorf("got %v, want NoQuorum or NoLeader", err)
+		}
+		start, limit := time.Now(), l.runningNode().peerPort.WithRTTAllowance(time.Second)
+		c := errorCode(l.runningNode().VerifyQuorum(context.Background()))
+		if took := time.Since(start); c != CodeNoQuorum && c != CodeNoLeader || took > limit {
+			t.Errorf("confirmed after %v: %v", took, c)
+		}
+	}, withWANTiming)
+}
+
+func TestLinearizableRead_UnnoticedSuccessor_IsNeverStale(t *testing.T) {
+	t.Parallel()
+	root := dataRoot(t)
+	runBubble(t, func(t *testing.T) {
+		time.Sleep(time.Until(replica.MinWallClock.AddDate(0, 1, 0)))
+		s := newSimulation(t, root, 1, newSimStats())
+		defer s.shutdown()
+		go s.watchConfigurations()
+		for range 5 {
+			s.runScenario(scenario{name: t.Name(), run: (*simulation).unnoticedSuccessorScenario})
+		}
+	})
+}
+
 // Local reads report their staleness and never go backward on one node, even across a restart (P11).
 func TestLocalRead_ReportsStalenessAndIsMonotonic(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
@@ -309,24 +340,6 @@ func TestLocalRead_ReportsStalenessAndIsMonotonic(t *testing.T) {
 			tc.awaitReady()
 		}
 	}, func(tc *testCluster) { tc.tune = frequentSnapshots })
-}
-
-// A leader that has lost its quorum returns an error which promises that nothing happened.
-func TestLinearizableRead_LeaderWithoutQuorum_IsRejected(t *testing.T) {
-	runCluster(t, 3, func(tc *testCluster) {
-		l := tc.leader()
-		tc.isolate(l)
-		_, _, err := l.runningNode().Query(timeoutCtx(1500*time.Millisecond), lease.Query{Type: lease.QueryList, Kind: lease.KindLock,
-			PageSize: 1}, locks.Linearizable)
-		if c := errorCode(err); c != CodeNoQuorum && c != CodeNoLeader {
-			t.Errorf("got %v, want NoQuorum or NoLeader", err)
-		}
-		start, limit := time.Now(), l.runningNode().peerPort.WithRTTAllowance(time.Second)
-		c := errorCode(l.runningNode().VerifyQuorum(context.Background()))
-		if took := time.Since(start); c != CodeNoQuorum && c != CodeNoLeader || took > limit {
-			t.Errorf("confirmed after %v: %v", took, c)
-		}
-	}, withWANTiming)
 }
 
 // A machine resumes without a network. Its replica's staleness must include the time spent suspended.
@@ -406,4 +419,156 @@ func TestLocalRead_SuspendedWithResponsesInFlight_ReportsStaleness(t *testing.T)
 			tc.sleep(time.Second)
 		}
 	}, withWANTiming)
+}
+
+// pausedContext is a context that calls pause on the first call to Done, which blocks a function that selects on it.
+type pausedContext struct {
+	context.Context
+	once  sync.Once
+	pause func()
+}
+
+func (c *pausedContext) Done() <-chan struct{} {
+	c.once.Do(c.pause)
+	return c.Context.Done()
+}
+
+// restartRaft restarts raft on a node and returns while its state is still empty.
+func (tc *testCluster) restartRaft(n *Node) {
+	tc.t.Helper()
+	old := n.replica.Instance()
+	n.membership.RequestRaftRestart("test")
+	tc.eventually(10*time.Second, "an empty state", func() bool {
+		m := n.replica.Instance()
+		return m != nil && m != old && n.replica.LastCommandIndex() == 0
+	})
+}
+
+// After the leader has confirmed its leadership for a query, the query is paused until Raft has restarted on that
+// node, which empties the state.
+func TestQuery_RaftRestartsAfterReadIndex_ReturnsHeldLock(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		leader := tc.leader()
+		tc.mustAcquire(leader, lockCommand("held", "client", time.Minute, 1))
+		ctx := &pausedContext{Context: timeoutCtx(20 * time.Second), pause: func() {
+			tc.sleep(100 * time.Millisecond) // time for the leadership check
+			tc.restartRaft(leader.runningNode())
+		}}
+		a, _, err := leader.runningNode().Query(ctx, lease.Query{Type: lease.QueryResource, Kind: lease.KindLock, Name: "held"},
+			locks.Linearizable)
+		if err != nil || a.Resource == nil || a.Resource.HolderCount != 1 {
+			t.Errorf("read of a held lock: got %+v at index %d, error %v; want one holder", a.Resource, a.Index, err)
+		}
+	})
+}
+
+// Local reads and claim counts get the Raft instance first and the state second, so Raft can stop in between.
+func TestReadUntil_RaftStopped_DoesNotReadState(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		n := tc.follower().runningNode()
+		m := n.replica.Instance()
+		if !n.replica.ReadStateUnlessDone(m.Done(), func(*lease.State) {}) {
+			t.Error("a running member's state is not read")
+		}
+		n.membership.RequestRaftRestart("test")
+		tc.eventually(10*time.Second, "raft runs again", func() bool {
+			return n.replica.Instance() != nil &&
+				n.replica.Instance() != m
+		})
+		if n.replica.ReadStateUnlessDone(m.Done(), func(*lease.State) { t.Error("the state of a stopped member is read") }) {
+			t.Error("a stopped member's state counts as read")
+		}
+	})
+}
+
+func TestQueryChange_ReturnsOnChangeButNotOnRenewal(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		type polled struct {
+			a    lease.QueryResult
+			back time.Time
+			err  error
+		}
+		for name, how := range map[string]locks.Consistency{"l": locks.Linearizable, "m": locks.Local} {
+			tc.mustAcquire(tc.hosts[0], lockCommand(name, "holder"+name, time.Hour, 1))
+			index := tc.lockInfo(name).Index
+			var polls []chan polled
+			for _, h := range tc.hosts {
+				back := make(chan polled, 1)
+				polls = append(polls, back)
+				n := h.runningNode()
+				go func() {
+					q := lease.Query{Type: lease.QueryResource, Kind: lease.KindLock, Name: name}
+					a, _, err := n.BlockingQuery(timeoutCtx(40*time.Second), q, how, index, 30*time.Second)
+					back <- polled{a, time.Now(), err}
+				}()
+			}
+			tc.sleep(2 * time.Second)
+			tc.mustRenew(tc.hosts[1], name, "holder"+name)
+			tc.transferLeadership()
+			tc.sleep(3 * time.Second)
+			changed := time.Now()
+			tc.mustRelease(tc.hosts[2], name, "holder"+name)
+			for i, back := range polls {
+				p := <-back
+				if p.err != nil || p.a.Resource == nil || p.a.Resource.Index <= index || p.a.Resource.HolderCount != 0 {
+					t.Fatalf("%s: %+v %v", tc.hosts[i].name, p.a.Resource, p.err)
+				}
+				if took := p.back.Sub(changed); took < 0 || took > 200*time.Millisecond {
+					t.Errorf("%s, consistency %d: responded %v after the change, want within 200ms", tc.hosts[i].name, how, took)
+				}
+			}
+		}
+		q := lease.Query{Type: lease.QueryResource, Kind: lease.KindLock, Name: "l"}
+		index := tc.lockInfo("l").Index
+		// A query with an old index returns immediately, and one with the current index returns after the wait. Both
+		// include the body.
+		begin := time.Now()
+		if a, _, err := tc.hosts[0].runningNode().BlockingQuery(timeoutCtx(time.Minute), q, locks.Linearizable, index-1,
+			30*time.Second); err != nil || a.Resource == nil || time.Since(begin) > time.Second {
+			t.Errorf("an old index: %v %v", time.Since(begin), err)
+		}
+		begin = time.Now()
+		if a, _, err := tc.hosts[0].runningNode().BlockingQuery(timeoutCtx(time.Minute), q, locks.Linearizable, index+1000,
+			30*time.Second); err != nil || a.Resource == nil || time.Since(begin) > time.Second {
+			t.Errorf("query with an index from another cluster: took %v, error %v", time.Since(begin), err)
+		}
+		begin = time.Now()
+		a, _, err := tc.hosts[0].runningNode().BlockingQuery(timeoutCtx(time.Minute), q, locks.Linearizable, index, 30*time.Second)
+		if took := time.Since(begin); err != nil || a.Resource == nil || a.Resource.Index != index || took < 30*time.Second ||
+			took > 31*time.Second {
+			t.Errorf("no change: after %v, %+v %v", took, a.Resource, err)
+		}
+	})
+}
+
+// On every node, a blocking query for the locks that have values returns when any of them changes.
+func TestQueryChange_ValueList_ReturnsOnAnyChange(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		q := lease.Query{Type: lease.QueryList, Kind: lease.KindLock, PageSize: 9, WithLockValues: true}
+		last := uint64(0)
+		for i, change := range []lease.Command{
+			{Op: lease.OpStoreLockValue, Name: "a", NewLockValue: &lease.LockValueWrite{Data: "1"}},
+			lockCommand("a", "holder", time.Hour, 1),
+			{Op: lease.OpStoreLockValue, Name: "a"},
+		} {
+			n, start := tc.hosts[i].runningNode(), time.Now()
+			if _, _, err := n.BlockingQuery(timeoutCtx(time.Minute), q, locks.Linearizable, max(1, last), 5*time.Second); err != nil ||
+				time.Since(start) < 5*time.Second {
+				t.Errorf("before change %d: responded after %v, error %v", i, time.Since(start), err)
+			}
+			changed := make(chan time.Time, 1)
+			go func() {
+				time.Sleep(2 * time.Second)
+				if out, err := tc.hosts[0].runningNode().Do(timeoutCtx(time.Minute), change); err != nil || out.Code != lease.OK {
+					t.Errorf("change %d: %+v %v", i, out, err)
+				}
+				changed <- time.Now()
+			}()
+			a, _, err := n.BlockingQuery(timeoutCtx(time.Minute), q, locks.Linearizable, max(1, last), 30*time.Second)
+			if late := time.Since(<-changed); err != nil || late > 200*time.Millisecond {
+				t.Errorf("change %d: responded %v later, error %v; want success within 200ms", i, late, err)
+			}
+			last, _ = a.LastChangeIndex()
+		}
+	})
 }

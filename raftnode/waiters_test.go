@@ -1,10 +1,17 @@
+// These tests cover requests that acquire a lock or wait for one: queue order, timeouts, disconnects and handoffs.
+
 package raftnode
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
+	"net/http"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -12,93 +19,6 @@ import (
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 	"github.com/sidelock/sidelock/raftnode/locks"
 )
-
-// lockCommand returns a command that acquires a lock, with a lease ID derived from who.
-func lockCommand(name, who string, ttl time.Duration, attempt uint64) lease.Command {
-	return lease.Command{Op: lease.OpAcquire, Kind: lease.KindLock, Name: name, Lease: leaseIDFor(who), Owner: who, TTL: ttl,
-		HolderLimit: 1, AcquireAttemptID: attempt}
-}
-
-func leaseIDFor(who string) lease.ID {
-	return lease.ID(fmt.Sprintf("%s-0123456789abcdefghijklmn", who))
-}
-
-// acquireResult is the result of an asynchronous acquire.
-type acquireResult struct {
-	out        locks.TimedResult
-	err        error
-	returnedAt time.Time
-}
-
-// acquireAsync starts an acquire and returns a channel that receives its result.
-func (h *testHost) acquireAsync(ctx context.Context, c lease.Command, wait time.Duration) <-chan acquireResult {
-	back := make(chan acquireResult, 1)
-	n := h.runningNode()
-	go func() {
-		out, err := n.Acquire(ctx, c, wait)
-		back <- acquireResult{out, err, time.Now()}
-	}()
-	return back
-}
-
-func (tc *testCluster) mustAcquire(h *testHost, c lease.Command) locks.TimedResult {
-	tc.t.Helper()
-	out, err := h.runningNode().Acquire(timeoutCtx(5*time.Second), c, 0)
-	if err != nil || out.Code != lease.OK || out.State != lease.ClaimHolding {
-		tc.t.Fatalf("%s does not get %s: %+v %v", c.Owner, c.Name, out, err)
-	}
-	return out
-}
-
-func (tc *testCluster) mustRelease(h *testHost, name, who string) {
-	tc.t.Helper()
-	out, err := h.runningNode().Do(timeoutCtx(5*time.Second), lease.Command{Op: lease.OpRelease, Kind: lease.KindLock, Name: name,
-		Lease: leaseIDFor(who)})
-	if err != nil || out.Code != lease.OK {
-		tc.t.Fatalf("%s cannot release %s: %+v %v", who, name, out, err)
-	}
-}
-
-func (tc *testCluster) mustRenew(h *testHost, name, who string) {
-	tc.t.Helper()
-	out, err := h.runningNode().Do(timeoutCtx(5*time.Second), lease.Command{Op: lease.OpRenew, Kind: lease.KindLock, Name: name,
-		Lease: leaseIDFor(who)})
-	if err != nil || out.Code != lease.OK {
-		tc.t.Fatalf("%s cannot renew %s: %+v %v", who, name, out, err)
-	}
-}
-
-// lockInfo queries the Raft leader for the state of a lock.
-func (tc *testCluster) lockInfo(name string) *lease.ResourceInfo {
-	tc.t.Helper()
-	a, _, err := tc.follower().runningNode().Query(timeoutCtx(5*time.Second), lease.Query{Type: lease.QueryResource, Kind: lease.KindLock,
-		Name: name}, locks.Linearizable)
-	if err != nil || a.Resource == nil {
-		tc.t.Fatalf("look at %s: %v %v", name, a.Code, err)
-	}
-	return a.Resource
-}
-
-// awaitQueueLength waits until a lock has n waiters.
-func (tc *testCluster) awaitQueueLength(name string, n int) {
-	tc.t.Helper()
-	tc.eventually(3*time.Second, fmt.Sprintf("%d wait for %s", n, name),
-		func() bool { return tc.lockInfo(name).QueueLength == n })
-}
-
-func (tc *testCluster) wantGrant(results <-chan acquireResult, limit time.Duration, what string) locks.TimedResult {
-	tc.t.Helper()
-	select {
-	case a := <-results:
-		if a.err != nil || a.out.Code != lease.OK || a.out.State != lease.ClaimHolding {
-			tc.t.Fatalf("%s: %+v %v", what, a.out, a.err)
-		}
-		return a.out
-	case <-time.After(limit):
-		tc.t.Fatalf("%s: not within %v", what, limit)
-	}
-	return locks.TimedResult{}
-}
 
 func TestWaiter_AnySidecar_IsGrantedPromptly(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
@@ -262,43 +182,6 @@ func TestWaiter_DisconnectDuringGrant_ReleasesLock(t *testing.T) {
 	})
 }
 
-// A campaign whose caller disconnected before the response is undone, because no client knows of it. A grant that was
-// delivered earlier remains.
-func TestCampaign_Disconnect_IsUndone(t *testing.T) {
-	runCluster(t, 3, func(tc *testCluster) {
-		f, l := tc.follower(), tc.leader()
-		leads := func(name string) bool {
-			a, _, err := l.runningNode().Query(timeoutCtx(5*time.Second), lease.Query{Type: lease.QueryResource, Kind: lease.KindElection,
-				Name: name}, locks.Linearizable)
-			return err == nil && a.Resource != nil && a.Resource.HolderCount == 1
-		}
-		hangUp := func(c lease.Command) {
-			ctx, cancel := context.WithCancel(context.Background())
-			done := make(chan error, 1)
-			tc.net.Delay(l.name, f.name, 100*time.Millisecond) // delay the response to the candidate
-			go func() {
-				_, err := f.runningNode().Do(ctx, c)
-				done <- err
-			}()
-			tc.eventually(time.Second, "the candidate leads", func() bool { return leads(c.Name) })
-			cancel()
-			if err := <-done; err == nil {
-				t.Error("the call succeeded, want an error")
-			}
-			tc.net.HealAll()
-		}
-		hangUp(candidateCommand("e", "unheard", time.Hour, 1))
-		tc.eventually(time.Second, "the election has no leader", func() bool { return !leads("e") })
-
-		tc.mustAcquire(f, candidateCommand("f", "heard", time.Hour, 2))
-		hangUp(candidateCommand("f", "heard", time.Hour, 3))
-		tc.sleep(5 * time.Second)
-		if !leads("f") {
-			t.Error("leadership that was already reported to the client was lost")
-		}
-	})
-}
-
 func TestWaiter_LateDisconnect_KeepsGrantOfRetry(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
 		l, f := tc.leader(), tc.follower()
@@ -359,14 +242,6 @@ func TestWaiter_DrainingSidecar_IsStillGranted(t *testing.T) {
 	})
 }
 
-func errorCode(err error) lease.Code {
-	var e *Error
-	if errors.As(err, &e) {
-		return e.Code
-	}
-	return lease.OK
-}
-
 // A request that was queued and then lost contact with the Raft leader may have been granted by the time it fails.
 func TestWaiter_PartitionWhileQueued_OutcomeIsUnknown(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
@@ -379,6 +254,64 @@ func TestWaiter_PartitionWhileQueued_OutcomeIsUnknown(t *testing.T) {
 		tc.isolate(f)
 		if a := <-back; errorCode(a.err) != CodeOutcomeUnknown {
 			t.Errorf("got %+v, %v; want OutcomeUnknown", a.out, a.err)
+		}
+	})
+}
+
+func TestWaiter_SidecarStops_ReturnsDraining(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		waiters := map[*testHost]<-chan acquireResult{}
+		for _, h := range tc.hosts {
+			tc.mustAcquire(tc.hosts[0], lockCommand("lock-"+h.name, "holder-"+h.name, time.Minute, 1))
+			waiters[h] = h.acquireAsync(context.Background(), lockCommand("lock-"+h.name, "waiter-"+h.name, time.Minute, 2),
+				time.Minute)
+			tc.awaitQueueLength("lock-"+h.name, 1)
+		}
+		for h, back := range waiters {
+			h.runningNode().CancelWaits()
+			got := <-back
+			var nodeErr *Error
+			if !errors.As(got.err, &nodeErr) || nodeErr.Code != CodeDraining {
+				t.Errorf("the waiter at %s got %v, %v; want Draining", h.name, got.out.Code, got.err)
+			}
+			tc.awaitQueueLength("lock-"+h.name, 0)
+		}
+	})
+}
+
+// A campaign whose caller disconnected before the response is undone, because no client knows of it. A grant that was
+// delivered earlier remains.
+func TestCampaign_Disconnect_IsUndone(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		f, l := tc.follower(), tc.leader()
+		leads := func(name string) bool {
+			a, _, err := l.runningNode().Query(timeoutCtx(5*time.Second), lease.Query{Type: lease.QueryResource, Kind: lease.KindElection,
+				Name: name}, locks.Linearizable)
+			return err == nil && a.Resource != nil && a.Resource.HolderCount == 1
+		}
+		hangUp := func(c lease.Command) {
+			ctx, cancel := context.WithCancel(context.Background())
+			done := make(chan error, 1)
+			tc.net.Delay(l.name, f.name, 100*time.Millisecond) // delay the response to the candidate
+			go func() {
+				_, err := f.runningNode().Do(ctx, c)
+				done <- err
+			}()
+			tc.eventually(time.Second, "the candidate leads", func() bool { return leads(c.Name) })
+			cancel()
+			if err := <-done; err == nil {
+				t.Error("the call succeeded, want an error")
+			}
+			tc.net.HealAll()
+		}
+		hangUp(candidateCommand("e", "unheard", time.Hour, 1))
+		tc.eventually(time.Second, "the election has no leader", func() bool { return !leads("e") })
+
+		tc.mustAcquire(f, candidateCommand("f", "heard", time.Hour, 2))
+		hangUp(candidateCommand("f", "heard", time.Hour, 3))
+		tc.sleep(5 * time.Second)
+		if !leads("f") {
+			t.Error("leadership that was already reported to the client was lost")
 		}
 	})
 }
@@ -456,23 +389,373 @@ func TestWatch_GrantBeforeRegistration_IsNotMissed(t *testing.T) {
 	})
 }
 
-func TestWaiter_SidecarStops_ReturnsDraining(t *testing.T) {
+// commandsAfter returns the commands of all entries after the given index, in no particular order.
+func (l *appliedLog) commandsAfter(index uint64) (commands []lease.Command) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for i, applied := range l.entries {
+		if i <= index {
+			continue
+		}
+		entry, err := lease.DecodeEntry(applied.data)
+		if err != nil {
+			l.t.Fatal(err)
+		}
+		commands = append(commands, entry.Commands...)
+	}
+	return commands
+}
+
+// Each node has waiting requests, waiting holds and long-polling standbys (issue 68).
+func TestWaiters_Failover_SendOnlyBatchedRenewals(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
-		waiters := map[*testHost]<-chan acquireResult{}
-		for _, h := range tc.hosts {
-			tc.mustAcquire(tc.hosts[0], lockCommand("lock-"+h.name, "holder-"+h.name, time.Minute, 1))
-			waiters[h] = h.acquireAsync(context.Background(), lockCommand("lock-"+h.name, "waiter-"+h.name, time.Minute, 2),
-				time.Minute)
-			tc.awaitQueueLength("lock-"+h.name, 1)
-		}
-		for h, back := range waiters {
-			h.runningNode().CancelWaits()
-			got := <-back
-			var nodeErr *Error
-			if !errors.As(got.err, &nodeErr) || nodeErr.Code != CodeDraining {
-				t.Errorf("the waiter at %s got %v, %v; want Draining", h.name, got.out.Code, got.err)
+		const waiters = 30 // of each kind
+		ctx, cancel := context.WithCancel(context.Background())
+		defer cancel()
+		old := tc.leader()
+		tc.mustAcquire(old, lockCommand("l", "holder", time.Hour, 1))
+		tc.mustAcquire(old, candidateCommand("e", "leader", time.Hour, 1))
+		first := old.acquireAsync(ctx, lockCommand("l", "first", time.Minute, 1), time.Hour)
+		tc.awaitQueueLength("l", 1)
+		for i := range waiters {
+			h := tc.hosts[i%len(tc.hosts)]
+			h.acquireAsync(ctx, lockCommand("l", fmt.Sprint("request", i), time.Minute, 1), time.Hour)
+			hold, _, err := h.runningNode().Hold(ctx, lockCommand("l", fmt.Sprint("hold", i), time.Minute, 1), time.Hour)
+			if err != nil {
+				t.Fatal(err)
 			}
-			tc.awaitQueueLength("lock-"+h.name, 0)
+			defer hold.Close(locks.CloseOptions{Release: true})
+			standby := candidateCommand("e", fmt.Sprint("standby", i), time.Minute, 1)
+			standby.Wait = true
+			tc.mustSubmit(h, standby)
+			poll := lease.Command{Op: lease.OpRenew, Kind: standby.Kind, Name: standby.Name, Lease: standby.Lease}
+			go h.runningNode().RenewCampaignUntilChange(ctx, poll, time.Hour)
 		}
+		tc.sleep(time.Second)
+
+		before := old.runningNode().AppliedIndex()
+		start := time.Now()
+		tc.isolate(old)
+		tc.awaitNewLeader(old)
+		tc.net.HealAll()
+		tc.awaitReady()
+		tc.sleep(2 * time.Second)
+		intervals := 1 + int(time.Since(start)/(lease.WaiterTTL/3))
+		limit := 2 * len(tc.hosts) * intervals // the leases of a node may be due in two batches
+		if n := len(tc.appliedLog.commandsAfter(before)); n > limit {
+			t.Errorf("a failover with %d waiters took %d commands, want at most %d", 3*waiters+1, n, limit)
+		}
+		tc.mustRelease(old, "l", "holder")
+		tc.wantGrant(first, time.Second, "the first waiter")
+	})
+}
+
+// A client waits on a sidecar that crashes, and retries on another one with the same lease. Once the response reports
+// that the lock is held by others, the lease must have left the queue, whether or not the retry waited.
+func TestWaitTimeout_AfterSidecarCrash_LeavesQueue(t *testing.T) {
+	for _, c := range []struct {
+		wait time.Duration
+		want lease.Code
+	}{{2 * time.Second, lease.WaitTimeout}, {0, lease.LockHeld}} {
+		t.Run(string(c.want), func(t *testing.T) {
+			runCluster(t, 3, func(tc *testCluster) {
+				tc.mustAcquire(tc.leader(), lockCommand("a", "x", time.Hour, 1))
+				first := tc.follower()
+				gone := lockCommand("a", "gone", 15*time.Second, 11)
+				first.acquireAsync(timeoutCtx(time.Minute), gone, 30*time.Second)
+				tc.awaitQueueLength("a", 1)
+				first.crash()
+				gone.AcquireAttemptID = 12
+				out, err := tc.leader().runningNode().Acquire(timeoutCtx(time.Minute), gone, c.wait)
+				if err != nil || out.Code != c.want {
+					t.Fatalf("%+v, %v", out, err)
+				}
+				if info := tc.lockInfo("a"); info.QueueLength != 0 {
+					t.Errorf("still in the queue: %+v", info.Queue)
+				}
+				tc.mustRelease(tc.leader(), "a", "x")
+				tc.mustAcquire(tc.leader(), lockCommand("a", "next", 15*time.Second, 1))
+			})
+		})
+	}
+}
+
+// A client retries on another sidecar, and the first request times out. The lease is still queued, so the first
+// response must not claim otherwise.
+func TestWaitTimeout_LaterAttemptWaits_IsUnknown(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		tc.mustAcquire(tc.leader(), lockCommand("a", "x", time.Hour, 1))
+		first := tc.follower().acquireAsync(timeoutCtx(time.Minute), lockCommand("a", "b", time.Minute, 1), 2*time.Second)
+		tc.awaitQueueLength("a", 1)
+		second := tc.leader().acquireAsync(timeoutCtx(time.Minute), lockCommand("a", "b", time.Minute, 2), 30*time.Second)
+		var nodeErr *Error
+		if got := <-first; !errors.As(got.err, &nodeErr) || nodeErr.Code != CodeOutcomeUnknown {
+			t.Errorf("%+v, %v", got.out, got.err)
+		}
+		tc.awaitQueueLength("a", 1)
+		tc.mustRelease(tc.leader(), "a", "x")
+		tc.wantGrant(second, time.Second, "the later attempt")
+	})
+}
+
+// The checker must accept a lock_held response for which the log has wait_timeout, if the caller did not wait.
+func TestChecker_AcquireWithoutWait_MatchesLog(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		tc.mustAcquire(tc.leader(), lockCommand("a", "x", time.Hour, 1))
+		c := &testClient{cluster: tc, history: newHistory(), name: "client"}
+		first, gone := tc.follower(), lockCommand("a", "gone", 15*time.Second, 0)
+		first.acquireAsync(timeoutCtx(time.Minute), gone, 30*time.Second)
+		tc.awaitQueueLength("a", 1)
+		first.crash()
+		if got := c.sendVia(tc.leader(), tc.leader().runningNode(), gone, 0, 0); got.code() != lease.LockHeld {
+			t.Fatalf("%+v, %v", got.out, got.err)
+		}
+		c.history.check(t, tc.appliedLog)
+	})
+}
+
+// halfClosedContext is the context of a request whose client half-closes its connection right after the command takes
+// effect.
+type halfClosedContext struct {
+	context.Context
+	closed *atomic.Bool
+}
+
+func (c halfClosedContext) Err() error {
+	if c.closed.Load() {
+		return context.Canceled
+	}
+	return c.Context.Err()
+}
+
+// A grant that is being undone must not be reported as held, because the client may still be reading.
+func TestDisconnect_DuringGrant_IsNotReportedAsHeld(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		n := tc.leader().runningNode()
+		for _, space := range []lease.ResourceKind{lease.KindLock, lease.KindElection} {
+			closed := new(atomic.Bool)
+			n.replica.Watchers.Add(replica.Watch{WatchKey: replica.WatchKey{ResourceKind: space, Name: "l"}}, func(replica.Notification) { closed.Store(true) })
+			ctx := halfClosedContext{timeoutCtx(5 * time.Second), closed}
+			c := lockCommand("l", "first-"+space.String(), time.Minute, 1)
+			c.Kind, c.Wait = space, space == lease.KindElection
+			acquire := n.Do
+			if space == lease.KindLock {
+				acquire = func(ctx context.Context, c lease.Command) (locks.TimedResult, error) { return n.Acquire(ctx, c, 0) }
+			}
+			var nodeErr *Error
+			if out, err := acquire(ctx, c); !errors.As(err, &nodeErr) || nodeErr.Code != CodeOutcomeUnknown {
+				t.Errorf("%v: got %v, %v; want OutcomeUnknown", space, out.State, err)
+			}
+			tc.sleep(time.Second)
+			c = lockCommand("l", "second-"+space.String(), time.Minute, 2)
+			c.Kind = space
+			if second, err := n.Do(timeoutCtx(5*time.Second), c); err != nil || second.State != lease.ClaimHolding {
+				t.Errorf("%v: the grant was not given back: %+v, %v", space, second, err)
+			}
+		}
+	})
+}
+
+// useLock waits for a lock, keeps it for the given time, and releases it.
+func (tc *testCluster) useLock(h *testHost, c lease.Command, asHold bool, d time.Duration) {
+	ctx := timeoutCtx(time.Minute)
+	if asHold {
+		hold, _, err := h.runningNode().Hold(ctx, c, time.Minute)
+		if err != nil {
+			tc.t.Error(err)
+			return
+		}
+		defer hold.MarkReleased()
+		for hold.State().ClaimState == lease.ClaimWaiting {
+			<-hold.Changed()
+		}
+	} else if out, err := h.runningNode().Acquire(ctx, c, time.Minute); err != nil || out.State != lease.ClaimHolding {
+		tc.t.Errorf("%+v %v", out, err)
+		return
+	}
+	time.Sleep(d)
+	tc.mustRelease(h, c.Name, c.Owner)
+}
+
+// Requests and holds wait on every node, and each passes the lock on with its release alone (issue 68).
+func TestHandoff_QueuedWaiters_TakeOneEntryEach(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		const waiters = 12
+		l := tc.leader()
+		tc.mustAcquire(l, lockCommand("l", "holder", time.Hour, 1))
+		var clients sync.WaitGroup
+		for i := range waiters {
+			c := lockCommand("l", fmt.Sprint("waiter", i), time.Minute, 1)
+			clients.Go(func() { tc.useLock(tc.hosts[i%3], c, i%2 == 0, time.Millisecond) })
+		}
+		tc.sleep(50 * time.Millisecond)
+		before := l.runningNode().AppliedIndex()
+		tc.mustRelease(l, "l", "holder")
+		clients.Wait()
+		entries := l.runningNode().AppliedIndex() - before
+		if commands := len(tc.appliedLog.commandsAfter(before)); entries != waiters+1 || commands != waiters+1 {
+			t.Errorf("%d releases took %d entries and %d commands", waiters+1, entries, commands)
+		}
+	})
+}
+
+func TestHandoff_SidecarHasJustCrashed_BlocksForTTL(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		l, f := tc.leader(), tc.follower()
+		tc.mustAcquire(l, lockCommand("l", "holder", time.Hour, 1))
+		f.acquireAsync(timeoutCtx(time.Minute), lockCommand("l", "waiter", time.Minute, 2), time.Hour)
+		tc.awaitQueueLength("l", 1)
+		f.crash()
+		tc.mustRelease(l, "l", "holder")
+		q := lease.Query{Type: lease.QueryResource, Kind: lease.KindLock, Name: "l"}
+		got, _, err := l.runningNode().Query(timeoutCtx(time.Second), q, locks.Linearizable)
+		if err != nil || got.Resource.Holders[0].ExpiresIn.Round(time.Second) != time.Minute {
+			t.Errorf("got %+v, %v; want a grant for one minute", got.Resource, err)
+		}
+	})
+}
+
+// The next acquire of the former holder shares an entry with the release of the new one.
+func TestHandoff_ClientsQueueAgain_TakeOneEntryEach(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		const clients, turns = 6, 20
+		l := tc.leader().runningNode()
+		before := l.AppliedIndex()
+		var all sync.WaitGroup
+		for i := range clients {
+			all.Go(func() {
+				for turn := range turns {
+					c := lockCommand("l", fmt.Sprintf("c%d-%d", i, turn), time.Minute, 1)
+					tc.useLock(tc.hosts[i%3], c, i%2 == 0, 500*time.Microsecond)
+				}
+			})
+		}
+		all.Wait()
+		const limit = clients*turns + 3*clients // for opening the sessions and filling the queue
+		if entries := l.AppliedIndex() - before; entries > limit {
+			t.Errorf("%d grants took %d entries, want at most %d", clients*turns, entries, limit)
+		}
+	})
+}
+
+func TestHandoff_FollowedByUnrelatedAcquire_DoesNotDelayIt(t *testing.T) {
+	runCluster(t, 1, func(tc *testCluster) {
+		l := tc.leader()
+		tc.mustAcquire(l, lockCommand("l", "holder", time.Hour, 1))
+		for _, who := range []string{"first", "second"} {
+			c := lockCommand("l", who, time.Minute, 1)
+			c.Wait = true
+			tc.mustSubmit(l, c)
+		}
+		tc.mustRelease(l, "l", "holder")
+		unrelated := l.acquireAsync(timeoutCtx(time.Minute), lockCommand("m", "other", time.Minute, 1), time.Second)
+		tc.wantGrant(unrelated, time.Millisecond, "the unrelated acquire")
+	})
+}
+
+// firstAPIResponse sends a POST request to a node, and returns the first JSON object of the response body.
+func (tc *testCluster) firstAPIResponse(h *testHost, path, body string) map[string]any {
+	tc.t.Helper()
+	client := http.Client{Transport: &http.Transport{
+		DisableKeepAlives: true,
+		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+			return tc.net.Host("client").Dial(ctx, h.name+APIPort)
+		},
+	}}
+	resp, err := client.Post("http://localhost"+APIPort+path, "application/json", strings.NewReader(body))
+	if err != nil {
+		tc.t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	var object map[string]any
+	if err := json.NewDecoder(resp.Body).Decode(&object); err != nil {
+		tc.t.Fatal(err)
+	}
+	return object
+}
+
+// A request without a limit or mode asks for an exclusive lock, so a shared grant of its lease must not satisfy it
+// (issue 65).
+func TestAcquire_LeaseSharesLock_ExclusiveRequestIsRejected(t *testing.T) {
+	const leaseField = `"lease": "Zk3vQ81rT0aBx5LmPq9WcY"`
+	requests := []struct{ path, fields string }{
+		{"/v1/locks/table", ``},
+		{"/v1/locks/table", `, "wait": "1m"`},
+		{"/v1/locks/table/hold", ``},
+		{"/v1/locks", `, "names": ["table"]`},
+		{"/v1/pipeline", `, "id": 1, "op": "acquire", "name": "table"`},
+		{"/v1/pipeline", `, "id": 1, "op": "acquire", "name": "table", "wait": "1m"`},
+		{"/v1/pipeline", `, "id": 1, "op": "hold", "name": "table"`},
+		{"/v1/pipeline", `, "id": 1, "op": "hold", "names": ["table"]`},
+	}
+	for name, sharing := range map[string]string{"reader": `"mode": "shared"`, "semaphore": `"limit": 3`} {
+		t.Run(name, func(t *testing.T) {
+			runCluster(t, 1, func(tc *testCluster) {
+				h := tc.leader()
+				wantHeld := func(body string) {
+					if got := tc.firstAPIResponse(h, "/v1/locks/table", body); got["state"] != "held" {
+						tc.t.Fatalf("%s: got %v, want a grant", body, got)
+					}
+				}
+				original := fmt.Sprintf("{%s, %s}", leaseField, sharing)
+				wantHeld(original)
+				wantHeld("{" + sharing + "}")
+				for _, r := range requests {
+					if got := tc.firstAPIResponse(h, r.path, "{"+leaseField+r.fields+"}"); got["code"] != "lease_mismatch" {
+						tc.t.Errorf("%s%s: got %v, want lease_mismatch", r.path, r.fields, got)
+					}
+				}
+				wantHeld(original)
+			}, withHTTPAPI)
+		})
+	}
+}
+
+func multiLockCommand(who string, attempt uint64, names ...string) lease.Command {
+	c := lockCommand(names[0], who, 10*time.Second, attempt)
+	c.ExtraNames = names[1:]
+	return c
+}
+
+func TestMultiLock_Hold_ReleasesAllAtomically(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		tc.mustAcquire(tc.hosts[0], lockCommand("b", "other", time.Hour, 1))
+		hold := tc.mustOpenHold(tc.hosts[1], multiLockCommand("batch", 2, "a", "b", "c"), -1)
+		next := tc.hosts[2].acquireAsync(context.Background(), lockCommand("c", "next", time.Minute, 3), time.Hour)
+		tc.sleep(30 * time.Second) // longer than any waiter's lease
+		if now := hold.State(); now.ClaimState != lease.ClaimWaiting {
+			t.Fatalf("%+v", now)
+		}
+		tc.mustRelease(tc.hosts[2], "b", "other")
+		first := tc.awaitHoldState(hold, lease.ClaimHolding, time.Second, "all of its locks")
+		tc.transferLeadership()
+		tc.sleep(30 * time.Second)
+		if now := hold.State(); now.ClaimState != lease.ClaimHolding || now.Token != first.Token {
+			t.Fatalf("%+v", now)
+		}
+		if keeps := tc.hosts[1].activeClients(); len(keeps) != 3 || keeps[2].Name != "c" || tc.hosts[1].holdCounts().Holding != 1 {
+			t.Errorf("keeps %+v", keeps)
+		}
+		hold.Close(disconnectWhileHolding)
+		tc.wantGrant(next, time.Second, "the next for one of them")
+		tc.mustAcquire(tc.hosts[0], multiLockCommand("last", 4, "a", "b"))
+	})
+}
+
+func TestMultiLock_WaitTimeout_LeavesAllQueues(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		tc.mustAcquire(tc.hosts[0], lockCommand("b", "other", time.Hour, 1))
+		out, err := tc.hosts[1].runningNode().Acquire(timeoutCtx(time.Minute), multiLockCommand("batch", 2, "a", "b"), 3*time.Second)
+		if err != nil || out.Code != lease.WaitTimeout || len(out.Holders) != 1 || out.Holders[0].Owner != "other" {
+			t.Fatalf("%+v %v", out, err)
+		}
+		ctx, hangUp := context.WithCancel(context.Background())
+		gone := tc.hosts[1].acquireAsync(ctx, multiLockCommand("gone", 3, "a", "b"), time.Minute)
+		tc.awaitQueueLength("a", 1)
+		hangUp()
+		<-gone
+		tc.awaitQueueLength("a", 0)
+		tc.awaitQueueLength("b", 0)
+		tc.mustAcquire(tc.hosts[2], lockCommand("a", "next", time.Minute, 4))
 	})
 }
