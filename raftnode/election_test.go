@@ -358,7 +358,7 @@ func TestElection_LateDisconnectAfterSilentHold_OnlyOneLeader(t *testing.T) {
 }
 
 // The model checker in package lease found this order: an acquire that the client has given up on is applied after its
-// retry was granted and detached. Its disconnect must not release the grant (issue 65).
+// retry was granted and detached. Its disconnect must not release the grant.
 func TestElection_OvertakenAcquireDisconnects_OnlyOneLeader(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
 		const address = "192.0.2.1"

@@ -274,7 +274,7 @@ func (rt releaseTracker) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 // intermediary is what lies between a program and its sidecars. It closes connections while the program keeps relying
-// on its grants (issue 65). The program then resumes its holds, or stops at their deadlines.
+// on its grants. The program then resumes its holds, or stops at their deadlines.
 //
 // A TCP proxy can close a connection with a FIN or a reset. Without a proxy there is still a firewall, which can only
 // reset it.

@@ -474,7 +474,7 @@ func TestLargeCluster_NewLeader_SendsOnlyDeltas(t *testing.T) {
 	})
 }
 
-// Without pacing, these nodes open about 49,000 connections (issue 68).
+// Without pacing, these nodes open about 49,000 connections.
 func TestLargeCluster_FortyNodesStartTogether_OpenFewConnections(t *testing.T) {
 	for _, expect := range selectCases([]int{3, 40}) {
 		t.Run(fmt.Sprint("expect ", expect), func(t *testing.T) {

@@ -406,7 +406,7 @@ func (l *appliedLog) commandsAfter(index uint64) (commands []lease.Command) {
 	return commands
 }
 
-// Each node has waiting requests, waiting holds and long-polling standbys (issue 68).
+// Each node has waiting requests, waiting holds and long-polling standbys.
 func TestWaiters_Failover_SendOnlyBatchedRenewals(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
 		const waiters = 30 // of each kind
@@ -577,7 +577,7 @@ func (tc *testCluster) useLock(h *testHost, c lease.Command, asHold bool, d time
 	tc.mustRelease(h, c.Name, c.Owner)
 }
 
-// Requests and holds wait on every node, and each passes the lock on with its release alone (issue 68).
+// Requests and holds wait on every node, and each passes the lock on with its release alone.
 func TestHandoff_QueuedWaiters_TakeOneEntryEach(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
 		const waiters = 12
@@ -674,8 +674,7 @@ func (tc *testCluster) firstAPIResponse(h *testHost, path, body string) map[stri
 	return object
 }
 
-// A request without a limit or mode asks for an exclusive lock, so a shared grant of its lease must not satisfy it
-// (issue 65).
+// A request without a limit or mode asks for an exclusive lock, so a shared grant of its lease must not satisfy it.
 func TestAcquire_LeaseSharesLock_ExclusiveRequestIsRejected(t *testing.T) {
 	const leaseField = `"lease": "Zk3vQ81rT0aBx5LmPq9WcY"`
 	requests := []struct{ path, fields string }{
