@@ -15,7 +15,7 @@ import (
 
 func TestLock_ManyPendingRequests_HeldLockSurvives(t *testing.T) {
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
-		c := (&grantingSidecar{t: t, slowOwner: "slow"}).newClient(s)
+		c := (&grantingSidecar{t: t}).newClient(s)
 		l := mustHold(t, c, "nightly", LockOptions{TTL: 3 * time.Second})
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()

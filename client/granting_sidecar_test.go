@@ -6,9 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"maps"
 	"net/http"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -18,17 +16,50 @@ import (
 	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
-// grantingSidecar is a fake sidecar for synctest tests. It grants every lock, and rejects all requests other than
-// POST /v1/pipeline.
+// grantingSidecar grants every lock on a pipeline without a script, for tests of how the client manages its connections.
+// It rejects unary requests, except for releases once the first pipeline is dead.
+//
+// A hold with the owner "slow" gets no response, and one with the owner "queued" stays in the queue.
 type grantingSidecar struct {
-	t            *testing.T
+	t testing.TB
+	// renewsPeriodically makes the sidecar renew each lock every third of its TTL, as a real one does. Otherwise every
+	// keepalive response confirms the whole TTL.
+	renewsPeriodically bool
+	resumeDelay        time.Duration // how long each resume request takes
+
+	// The test injects faults with these fields. Times are in Unix nanoseconds.
 	openDelay    atomic.Int64 // delay before the next pipeline's first response
-	slowOwner    string       // holds with this owner get no response
-	rejected     atomic.Int64 // number of rejected requests
-	holds        atomic.Int64 // number of hold and resume requests
-	stalledUntil atomic.Int64 // nothing is read until this time, in Unix nanoseconds
+	stalledUntil atomic.Int64 // nothing is read until this time
+	deadFrom     atomic.Int64 // if set, the first pipeline stops responding at this time
 	full         atomic.Bool  // reject holds with too_many_requests
-	ttls         leaseTTLs
+	garbage      atomic.Bool  // send a malformed line before the next response
+
+	pipelines   atomic.Int64 // number of pipelines opened so far
+	open        atomic.Int64 // number of open pipelines
+	rejected    atomic.Int64 // number of rejected unary requests
+	holds       atomic.Int64 // number of hold and resume requests
+	deadResumes atomic.Int64 // number of resume requests sent on the dead pipeline
+	releasedAt  atomic.Int64 // when a lock was last released
+
+	leases sync.Map // lease ID to grantedLease
+}
+
+type grantedLease struct {
+	ttl       time.Duration
+	grantedAt time.Time
+}
+
+// grantedHold is a lease on one pipeline.
+type grantedHold struct {
+	grantedLease
+	requestID   uint64
+	confirmedAt time.Time // the latest renewal that the client knows of
+}
+
+// newClient installs gs as the handler of s and returns a client for it.
+func (gs *grantingSidecar) newClient(s *fakeSidecar) *Client {
+	s.Server.Handler = gs
+	return s.newClient()
 }
 
 // awaitRunning blocks while the sidecar is stalled.
@@ -36,46 +67,96 @@ func (gs *grantingSidecar) awaitRunning() {
 	time.Sleep(time.Until(time.Unix(0, gs.stalledUntil.Load())))
 }
 
-// newClient installs gs as the handler of s and returns a client for it.
-func (gs *grantingSidecar) newClient(s *fakeSidecar) *Client {
-	s.Server.Handler = gs
-	c := s.newClient()
-	return c
+func (gs *grantingSidecar) isFirstPipelineDead() bool {
+	from := gs.deadFrom.Load()
+	return from != 0 && time.Now().UnixNano() >= from
 }
 
 func (gs *grantingSidecar) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if r.URL.Path == "/v1/pipeline" {
+	switch {
+	case r.URL.Path == "/v1/pipeline":
 		time.Sleep(time.Duration(gs.openDelay.Swap(0)))
 		gs.awaitRunning()
-	} else {
+		gs.handlePipeline(w, r)
+	case r.Method == http.MethodDelete && gs.isFirstPipelineDead():
+		gs.releasedAt.Store(time.Now().UnixNano())
+		w.Header().Set("Content-Type", "application/json")
+		_, _ = io.WriteString(w, `{"name":"nightly","state":"released"}`)
+	default:
 		gs.rejected.Add(1)
+		w.WriteHeader(http.StatusServiceUnavailable)
 	}
-	held, running := map[string]api.LeaseValidity{}, 0
+}
+
+func (gs *grantingSidecar) handlePipeline(w http.ResponseWriter, r *http.Request) {
+	gs.open.Add(1)
+	defer gs.open.Add(-1)
+	first := gs.pipelines.Add(1) == 1
+	held, running := map[string]*grantedHold{}, 0
 	servePipeline(w, r, func(call *api.PipelineRequest) any {
 		gs.awaitRunning()
+		if first && gs.isFirstPipelineDead() {
+			if call.Op == "resume" {
+				gs.deadResumes.Add(1)
+			}
+			return nil
+		}
+		if gs.garbage.Swap(false) {
+			_, _ = io.WriteString(w, "nonsense\n")
+		}
 		switch call.Op {
 		case "hold", "resume":
 			gs.holds.Add(1)
-			if gs.full.Load() {
+			switch {
+			case gs.full.Load():
 				return sidecarFullResponse(call)
-			}
-			if gs.slowOwner != "" && call.Owner == gs.slowOwner {
+			case call.Owner == "queued":
+				return &api.PipelineEvent{ID: call.ID, Event: "queued", Position: 1}
+			case call.Owner == "slow":
 				if running++; running == 512 {
 					gs.t.Error("512 requests are in flight, so a sidecar would stop reading keepalives")
 				}
 				return nil
 			}
-			ttl := gs.ttls.lookup(call)
-			held[call.Lease] = api.LeaseValidity{RequestIDs: []uint64{call.ID}, ValidFor: api.MillisecondsOf(ttl)}
-			return grantResponse(call, ttl)
+			held[call.Lease] = gs.grantHold(call)
+			return grantResponse(call, held[call.Lease].ttl)
 		case "renew":
 			return grantResponse(call, 15*time.Second)
 		case "keepalive":
-			return &api.PipelineKeepAlive{ID: call.ID, Status: http.StatusOK, Holds: slices.Collect(maps.Values(held))}
+			return &api.PipelineKeepAlive{ID: call.ID, Status: http.StatusOK, Holds: gs.listRenewed(held)}
+		case "release":
+			gs.releasedAt.Store(time.Now().UnixNano())
 		}
 		delete(held, call.Lease)
 		return okResponse(call)
 	})
+}
+
+// grantHold serves a hold or resume request. A resume carries no TTL, so it gets the one recorded for its lease.
+func (gs *grantingSidecar) grantHold(call *api.PipelineRequest) *grantedHold {
+	if call.Op == "resume" {
+		time.Sleep(gs.resumeDelay)
+	}
+	ttl, _ := time.ParseDuration(call.TTL)
+	lease, _ := gs.leases.LoadOrStore(call.Lease, grantedLease{ttl: ttl, grantedAt: time.Now()})
+	return &grantedHold{grantedLease: lease.(grantedLease), requestID: call.ID, confirmedAt: time.Now()}
+}
+
+// listRenewed returns the validity of the holds that were renewed since the previous keepalive response.
+func (gs *grantingSidecar) listRenewed(held map[string]*grantedHold) (renewed []api.LeaseValidity) {
+	for _, h := range held {
+		validFor := h.ttl
+		if gs.renewsPeriodically {
+			renewedAt := h.grantedAt.Add(time.Since(h.grantedAt).Truncate(h.ttl / 3))
+			if !renewedAt.After(h.confirmedAt) {
+				continue
+			}
+			h.confirmedAt = renewedAt
+			validFor -= time.Since(renewedAt)
+		}
+		renewed = append(renewed, api.LeaseValidity{RequestIDs: []uint64{h.requestID}, ValidFor: api.MillisecondsOf(validFor)})
+	}
+	return renewed
 }
 
 // servePipeline serves the requests of a pipeline sequentially, and rejects other HTTP requests. respond returns nil
@@ -99,21 +180,6 @@ func servePipeline(w http.ResponseWriter, r *http.Request, respond func(*api.Pip
 			_ = enc.Encode(line)
 		}
 	}
-}
-
-// leaseTTLs records the TTL of each lease.
-type leaseTTLs struct{ sync.Map }
-
-// lookup returns the TTL of a hold request. A resume carries no TTL, so it gets the one recorded for its lease.
-func (l *leaseTTLs) lookup(call *api.PipelineRequest) time.Duration {
-	ttl, err := time.ParseDuration(call.TTL)
-	if call.Op == "resume" {
-		known, _ := l.Load(call.Lease)
-		ttl, _ = known.(time.Duration)
-	} else if err == nil {
-		l.Store(call.Lease, ttl)
-	}
-	return ttl
 }
 
 // grantResponse returns a response that grants the lock.

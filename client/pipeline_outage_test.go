@@ -58,11 +58,7 @@ func TestLock_APIKeyBrieflyRejected_ReturnsToPipeline(t *testing.T) {
 		f := &grantingSidecar{t: t}
 		c := f.newClient(s)
 		var revoked atomic.Bool
-		s.Server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if s.TestDone.Load() {
-				s.ServeHTTP(w, r)
-				return
-			}
+		s.Server.Handler = untilTestDone(s, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if revoked.Load() {
 				w.Header().Set("Content-Type", "application/problem+json")
 				w.WriteHeader(http.StatusUnauthorized)
@@ -70,7 +66,7 @@ func TestLock_APIKeyBrieflyRejected_ReturnsToPipeline(t *testing.T) {
 				return
 			}
 			f.ServeHTTP(w, r)
-		})
+		}))
 		held := holdMany(t, c, 10, 15*time.Second)
 		revoked.Store(true)
 		c.breakPipeline() // the sidecar closes the pipeline of a revoked key

@@ -4,11 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"testing"
 	"time"
-
-	"github.com/sidelock/sidelock/api"
 )
 
 // A unary renewal does not take over the hold, so closing the unresponsive pipeline would release the lock.
@@ -73,33 +70,13 @@ func TestResume_ManyLocks_NearestDeadlineFirst(t *testing.T) {
 	for _, others := range []int{10, 1000} {
 		t.Run(fmt.Sprint(others), func(t *testing.T) {
 			runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
-				f := &grantingSidecar{t: t}
+				f := &grantingSidecar{t: t, resumeDelay: 10 * time.Millisecond}
 				c := f.newClient(s)
 				long := holdMany(t, c, others, time.Minute)
 				var short []*Lock
 				for i := range 10 {
 					short = append(short, mustHold(t, c, fmt.Sprint("short-", i), LockOptions{TTL: 5 * time.Second}))
 				}
-				s.Server.Handler = untilTestDone(s, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-					held := map[string]api.LeaseValidity{}
-					servePipeline(w, r, func(call *api.PipelineRequest) any {
-						switch call.Op {
-						case "hold", "resume":
-							time.Sleep(10 * time.Millisecond)
-							ttl := f.ttls.lookup(call)
-							held[call.Lease] = api.LeaseValidity{RequestIDs: []uint64{call.ID}, ValidFor: api.MillisecondsOf(ttl)}
-							return grantResponse(call, ttl)
-						case "keepalive":
-							a := &api.PipelineKeepAlive{ID: call.ID, Status: http.StatusOK, Holds: []api.LeaseValidity{}}
-							for _, one := range held {
-								a.Holds = append(a.Holds, one)
-							}
-							return a
-						}
-						delete(held, call.Lease)
-						return okResponse(call)
-					})
-				}))
 				c.breakPipeline()
 				time.Sleep(30 * time.Second)
 				lost := 0
