@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 )
 
@@ -18,41 +17,29 @@ const (
 	wrongKey = "another-key-0a9b8c7d6e5f4a3b2c1d0e"
 )
 
-// authSidecar is a fake sidecar that requires an API key, with or without TLS.
-type authSidecar struct {
-	*httptest.Server
-	mu       sync.Mutex
-	requests []string
-}
-
-func newAuthSidecar(t *testing.T, secure bool) *authSidecar {
+// newAuthSidecar returns a server, with or without TLS, that passes requests with testKey to a [fakeSidecar].
+func newAuthSidecar(t *testing.T, secure bool) *httptest.Server {
 	t.Helper()
-	k := &authSidecar{}
-	h := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		k.mu.Lock()
-		k.requests = append(k.requests, r.Method+" "+r.URL.RequestURI())
-		k.mu.Unlock()
+	s := newFakeSidecar(t)
+	s.on("GET /v1/cluster", 200, clusterJSON(leaderOne, "0", voterOne))
+	s.on("GET /v1/locks", 200, `{"locks":[],"next":null}`)
+	s.on("GET /v1/locks/nightly", 200, nightlyHeld)
+	s.on("POST /v1/locks/nightly", 423, `{"code":"lock_held","title":"Lock is held","status":423,"queue_length":0,"holders":[]}`)
+	s.on("DELETE /v1/locks/nightly/holders/42", 200,
+		`{"name":"nightly","state":"force_released","owner":"web-0","token":42,"free_in_ms":0}`)
+	s.on("GET /v1/events", 403,
+		`{"code":"forbidden","title":"Not allowed here","status":403,"detail":"the API key web lacks the verb that this call takes, read: it has write"}`)
+	k := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case r.Header.Get("Authorization") != "Bearer "+testKey:
 			respond(w, 401,
 				`{"code":"unauthenticated","title":"API key is missing or not known","status":401,"detail":"give an API key"}`)
-		case r.Method == http.MethodDelete:
-			respond(w, 200, `{"name":"nightly","state":"force_released","owner":"web-0","token":42,"free_in_ms":0}`)
-		case r.Method == http.MethodPost && strings.HasPrefix(r.URL.Path, "/v1/locks/"):
-			respond(w, 423, `{"code":"lock_held","title":"Lock is held","status":423,"queue_length":0,"holders":[]}`)
-		case r.URL.Path == "/v1/events":
-			respond(w, 403,
-				`{"code":"forbidden","title":"Not allowed here","status":403,"detail":"the API key web lacks the verb that this call takes, read: it has write"}`)
-		case r.URL.Path == "/v1/locks/nightly":
-			respond(w, 200, nightlyHeld)
-		case strings.HasPrefix(r.URL.Path, "/v1/cluster"):
-			respond(w, 200,
-				`{"id":"c","members":[{"name":"n1","id":"i","address":null,"role":"voter","healthy":true,"last_contact_ms":0,"version":null}],"raft_leader":{"name":"n1","id":"i","address":null},"term":2,"commit_index":5,"applied_index":5,"failure_tolerance":0,"health":`+healthyJSON+`}`)
+		case r.URL.Path == "/v1/pipeline": // the client falls back to the unary requests above
+			http.NotFound(w, r)
 		default:
-			respond(w, 200, `{"locks":[],"next":null}`)
+			s.ServeHTTP(w, r)
 		}
-	})
-	k.Server = httptest.NewUnstartedServer(h)
+	}))
 	k.Config.ErrorLog = log.New(io.Discard, "", 0) // some handshakes are meant to fail
 	if secure {
 		k.StartTLS()
@@ -73,14 +60,14 @@ func writeTempFile(t *testing.T, name, content string) string {
 	return path
 }
 
-func (a *authSidecar) writeCAFile(t *testing.T) string {
+func writeCAFile(t *testing.T, s *httptest.Server) string {
 	t.Helper()
-	return writeTempFile(t, "ca.pem", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: a.Certificate().Raw})))
+	return writeTempFile(t, "ca.pem", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: s.Certificate().Raw})))
 }
 
 func TestAPIKey_SentByEveryCommand(t *testing.T) {
 	k := newAuthSidecar(t, true)
-	key, ca := writeTempFile(t, "key", testKey+"\n"), k.writeCAFile(t)
+	key, ca := writeTempFile(t, "key", testKey+"\n"), writeCAFile(t, k)
 	for name, c := range map[string]struct {
 		args []string
 		code int
@@ -142,7 +129,7 @@ func TestAuthFailure_NamesCredentialFlags(t *testing.T) {
 }
 
 func TestCredentials_Invalid_IsUsageError(t *testing.T) {
-	key, junk, ca := writeTempFile(t, "key", testKey), writeTempFile(t, "junk", "a b c"), newAuthSidecar(t, true).writeCAFile(t)
+	key, junk, ca := writeTempFile(t, "key", testKey), writeTempFile(t, "junk", "a b c"), writeCAFile(t, newAuthSidecar(t, true))
 	for name, c := range map[string]struct {
 		env, args []string
 		want      []string

@@ -20,7 +20,8 @@ import (
 	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
-// fakeSidecar is a sidecar whose responses are scripted by the test.
+// fakeSidecar is the sidecar for tests of commands. The test sets most responses in advance, and scripts holds and
+// releases. Unlike package fakesidecar, it also works in real time, which a command with a child process needs.
 //
 // A client repeats a hold or a release if the test is slow to respond. Like a real sidecar, the fake recognizes the
 // repetition by its lease ID, so the test sees each hold and each release once.
