@@ -120,14 +120,8 @@ func testLateRenewal(t *testing.T, side string, invalidate func(*x509.Certificat
 			replacePair(t, files, n.ca.IssueClientCert(t, "app", modifiers...))
 		}
 	}
-	leaderships := []*client.Leadership{n.lead("standby")}
-	cli := n.startCLI(t, files, "elect", "standby", longTTL)
-	n.awaitElection("standby", "competitor", 1)
-	programs := n.startWithCertificate(t, files)
+	cli, programs, promote := n.startStandbys(t, files)
 	for _, p := range programs {
-		leaderships = append(leaderships, n.lead(p.name))
-		p.send("lead", "standby", p.name, longTTL)
-		n.awaitElection(p.name, "competitor", 1)
 		p.acquire("long", p.lockName("long"), longTTL)
 		p.acquire("short", p.lockName("short"), ttl)
 		n.startCompetitor(p, "short", p.lockName("short"), false)
@@ -146,17 +140,35 @@ func testLateRenewal(t *testing.T, side string, invalidate func(*x509.Certificat
 	cli.awaitLog("certificate has expired or is not yet valid", "renew", "trying again")
 
 	renew()
-	for _, l := range leaderships {
-		if err := l.Release(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-	}
-	cli.await("standby", "acquired")
+	promote()
 	for _, p := range programs {
-		p.await("standby", "acquired")
 		p.wantHolding("long")
 		p.finish("long")
 		p.await("waiter", "acquired")
+	}
+}
+
+// startStandbys starts the CLI and the programs, each as the standby of an election that the competitor leads. promote
+// makes the competitor resign, and waits until they all lead.
+func (n *tlsNode) startStandbys(t *testing.T, files testca.Files) (cli *program, programs []*program, promote func()) {
+	leaderships := []*client.Leadership{n.lead("standby")}
+	cli = n.startCLI(t, files, "elect", "standby", longTTL)
+	n.awaitElection("standby", "competitor", 1)
+	programs = n.startWithCertificate(t, files)
+	for _, p := range programs {
+		leaderships = append(leaderships, n.lead(p.name))
+		p.send("lead", "standby", p.name, longTTL)
+		n.awaitElection(p.name, "competitor", 1)
+	}
+	return cli, programs, func() {
+		for _, l := range leaderships {
+			if err := l.Release(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for _, p := range append(programs, cli) {
+			p.await("standby", "acquired")
+		}
 	}
 }
 
@@ -248,15 +260,7 @@ func TestClient_NewCAArrivesLate_StandbyKeepsWaiting(t *testing.T) {
 	t.Parallel()
 	n := startTLSNode(t)
 	files := n.ca.IssueClientCert(t, "app").WriteFiles(t)
-	leaderships := []*client.Leadership{n.lead("standby")}
-	cli := n.startCLI(t, files, "elect", "standby", longTTL)
-	n.awaitElection("standby", "competitor", 1)
-	programs := n.startWithCertificate(t, files)
-	for _, p := range programs {
-		leaderships = append(leaderships, n.lead(p.name))
-		p.send("lead", "standby", p.name, longTTL)
-		n.awaitElection(p.name, "competitor", 1)
-	}
+	cli, programs, promote := n.startStandbys(t, files)
 
 	next := testca.New(t)
 	replacePair(t, n.serverFiles, issueNodeCert(t, next, n.Node))
@@ -266,14 +270,7 @@ func TestClient_NewCAArrivesLate_StandbyKeepsWaiting(t *testing.T) {
 	wantLeaderResult(programs, "read", "unavailable")
 
 	replaceFile(t, n.caFile, string(next.PEM()))
-	for _, l := range leaderships {
-		if err := l.Release(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-	}
-	for _, p := range append(programs, cli) {
-		p.await("standby", "acquired")
-	}
+	promote()
 }
 
 func TestClient_CertificateExpired_HolderBacksOff(t *testing.T) {
