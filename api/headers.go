@@ -1,7 +1,6 @@
 package api
 
-// These headers determine whether closing the connection of a hold stream or a pipeline releases its granted holds
-// (issue 65).
+// These headers determine whether closing the connection of a hold stream or a pipeline releases its granted holds.
 const (
 	// SocketHeader is the request header in which a client describes its end of the connection. The connection is direct
 	// if the description matches the sidecar's own, or is [SocketDirect]. openapi.yaml specifies the format.

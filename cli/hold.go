@@ -457,7 +457,7 @@ func (h *holdRunner) isNested() bool {
 
 // checkNestedWait returns an error unless the sidecar confirms that no enclosing command still holds one of the names,
 // as in `sidelock run a -- sidelock run a -- job`. The outer command does not release its grant until the inner one
-// exits, so the inner one must not wait. Even for a shared lock, it could end up behind a writer (issue 67).
+// exits, so the inner one must not wait. Even for a shared lock, it could end up behind a writer.
 func (h *holdRunner) checkNestedWait(ctx context.Context) error {
 	for _, name := range h.names {
 		for _, token := range h.enclosingTokens(name) {

@@ -64,7 +64,7 @@ timer=$!
 wait $timer && kill -KILL 0`
 
 // startStandby starts a process that runs the command if this process dies before it has called dismiss, as when an
-// enclosing supervisor kills it (issue 65).
+// enclosing supervisor kills it.
 func (h *onLostHook) startStandby() (dismiss func(), err error) {
 	if h.command == "" {
 		return func() {}, nil

@@ -492,7 +492,7 @@ func (s *supervisor) refuseSuspension(ch *process.Child, reason string) {
 }
 
 // killSuspendedCommand kills the command of a job that is about to be suspended. The caller can then release the grant
-// safely, because resuming the job cannot revive the command (issue 65).
+// safely, because resuming the job cannot revive the command.
 func (s *supervisor) killSuspendedCommand(ch *process.Child, name string) runResult {
 	s.printf("this job is being suspended; killing %s", name)
 	status := s.killCommand(ch, name)

@@ -497,7 +497,7 @@ func TestLock_NoResponseAfterUnaryMode_AbandonsRequest(t *testing.T) {
 }
 
 // The first pipeline stays open in unary mode. It may deliver a grant that has long expired, after the same lease ID has
-// been granted the lock again. A release would then free the lock under the running work (issue 65).
+// been granted the lock again. A release would then free the lock under the running work.
 func TestLock_ExpiredGrantArrivesAfterNewOne_StaysHeld(t *testing.T) {
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		a := s.startLock(s.newClient(), LockOptions{})

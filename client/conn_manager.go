@@ -417,7 +417,7 @@ func (cm *connManager) tick(now dualClockInstant, runTime, pauseTime time.Durati
 
 // enforceDeadlinesDuringResync cancels the grants that cannot wait for the keepalive response any longer, and returns the
 // time until the next one is due. If the process woke before a grant's deadline, the work can still stop in time, so
-// it must be told in time (issue 65). The caller must hold mu.
+// it must be told in time. The caller must hold mu.
 func (cm *connManager) enforceDeadlinesDuringResync(now dualClockInstant) time.Duration {
 	nearest := forever
 	for h := range cm.holds {

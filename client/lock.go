@@ -184,7 +184,7 @@ func (l *Lock) ReleaseWithExitCode(ctx context.Context, code uint8) error {
 // [Client.NewLockGroup].
 //
 // Locks are not reentrant. If ctx derives from the context of a lock with the same name that this Client holds, waiting
-// could deadlock, so Lock behaves like [Client.TryLock] (issue 67). With any other context, it logs a warning after 10 s.
+// could deadlock, so Lock behaves like [Client.TryLock]. With any other context, it logs a warning after 10 s.
 //
 // If a program never calls Release, other clients wait for as long as it runs; [Client.With] releases the lock
 // automatically. When the program exits or crashes, a sidecar on the same machine normally releases the lock
@@ -214,8 +214,8 @@ func (c *Client) lock(ctx context.Context, name string, o LockOptions, noWait bo
 //
 // With returns the error from f. If the lock was lost before f returned, the error also matches [ErrLost].
 //
-// If o names a round, With records it as done if f returns nil, and as failed if f returns an error or panics (issue
-// 67). f must therefore return an error if it stops early. With also returns an error if it cannot record the result;
+// If o names a round, With records it as done if f returns nil, and as failed if f returns an error or panics.
+// f must therefore return an error if it stops early. With also returns an error if it cannot record the result;
 // see [Lock.ReleaseWithExitCode].
 func (c *Client) With(
 	ctx context.Context, name string, o LockOptions, f func(ctx context.Context, l *Lock) error,

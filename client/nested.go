@@ -9,7 +9,7 @@ import (
 )
 
 // enclosingGrantKey is the context key for the grant of a resource under which the caller runs. Goroutines have no
-// identity, so only the context can show that an acquire is nested (issue 67).
+// identity, so only the context can show that an acquire is nested.
 type enclosingGrantKey struct {
 	client *Client
 	kind   Kind

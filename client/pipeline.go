@@ -29,7 +29,7 @@ const (
 	// would not see keepalives either.
 	maxInFlightRequests = 128
 	// maxInFlightWithResumes replaces that limit for resumes, which the sidecar commits in batches. Without a limit,
-	// keepalives would wait behind thousands of them, and the client would start over on a new pipeline (issue 66).
+	// keepalives would wait behind thousands of them, and the client would start over on a new pipeline.
 	maxInFlightWithResumes = 1024
 	// pipelineIdleTimeout is how long a pipeline stays open while it is not in use.
 	pipelineIdleTimeout = 30 * time.Second
@@ -91,7 +91,7 @@ type pipelineRequest struct {
 }
 
 // carriesHold reports whether closing the pipeline could release a grant while req is open. That includes an abandon,
-// because the sidecar may not have received it until it responds (issue 65).
+// because the sidecar may not have received it until it responds.
 func (req *pipelineRequest) carriesHold() bool {
 	return req.hold != nil || req.payload.Op == "abandon"
 }
@@ -490,7 +490,7 @@ var errHandshakeTimeout = fmt.Errorf("TLS handshake: %w", errTimeout)
 // withOpenTimeouts cancels the pipeline if req takes too long to connect, or then to get its first response.
 //
 // After a TLS handshake has timed out, the next gets more time. A client that kept starting over would never reach the
-// front of a busy sidecar's queue (issue 66).
+// front of a busy sidecar's queue.
 func (p *pipeline) withOpenTimeouts(req *http.Request) *http.Request {
 	var inHandshake atomic.Bool
 	connecting, connected := context.WithCancel(p.ctx)

@@ -132,7 +132,7 @@ func TestHold_UnixSocketClosed_ReleasesOnlyIfDirect(t *testing.T) {
 }
 
 // A client that gets no response to "abandon", for example from a paused sidecar, eventually closes the connection while
-// its work may still run. The sidecar may notice the close before it has processed or even read the request (issue 65).
+// its work may still run. The sidecar may notice the close before it has processed or even read the request.
 func TestPipeline_ClosedRightAfterAbandon_DoesNotRelease(t *testing.T) {
 	for _, backlog := range []int{0, 2 * pipeline.MaxRunning} {
 		t.Run(fmt.Sprint("backlog ", backlog), func(t *testing.T) {

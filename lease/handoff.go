@@ -8,7 +8,7 @@ const maxHandoffIdleTime = time.Second
 
 // Handoff tells a waiter's sidecar that the entry which granted the lock has also renewed the lease for its full TTL. The
 // sidecar may report the grant without another command. It must count the TTL from the time when it sent a command that
-// found the lease still waiting, because only such a time is known to precede the grant (docs/adr/0026, issue 68).
+// found the lease still waiting, because only such a time is known to precede the grant (docs/adr/0026).
 type Handoff struct {
 	AcquireAttemptID uint64 `json:"acquire_attempt_id"` // the only attempt that may report the grant
 	Token            Token  `json:"token"`

@@ -112,7 +112,7 @@ func TestDetach_ThenResumed_ReleasedWithNewStream(t *testing.T) {
 }
 
 // A client gives up on its request at one sidecar, and is granted the lock at another, which then shuts down. Only then
-// are the first request and its disconnect applied. The model checker found this order (issue 65).
+// are the first request and its disconnect applied. The model checker found this order.
 func TestDetach_OvertakenRequestDisconnects_KeepsLock(t *testing.T) {
 	r := newFixture(t)
 	r.wantHeld(r.do(acquire("db", "a", hold, attempt(1<<32+2), ttl(time.Minute))))
@@ -124,7 +124,7 @@ func TestDetach_OvertakenRequestDisconnects_KeepsLock(t *testing.T) {
 }
 
 // So many requests that the client has given up on arrive late that they displace the hold on which it relies. Their
-// disconnects must not release the grant before the deadline of that hold (issue 65).
+// disconnects must not release the grant before the deadline of that hold.
 func TestDisconnect_OvertakenRequestsDisplaceHold_KeepsLock(t *testing.T) {
 	r := newFixture(t)
 	r.wantHeld(r.do(acquire("db", "a", hold, attempt(1), ttl(time.Minute))))

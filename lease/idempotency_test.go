@@ -88,7 +88,7 @@ func TestAcquire_Retried_ComparesOnlySpecifiedFields(t *testing.T) {
 	}
 }
 
-// An acquire that omits the limit has a limit of 1, and specifies no field (issue 65).
+// An acquire that omits the limit has a limit of 1, and specifies no field.
 func TestAcquire_RetriedWithAnotherLimit_IsRejected(t *testing.T) {
 	for name, before := range map[string][]Command{
 		"reader":           {acquire("db", "a", shared), acquire("db", "b", shared)},

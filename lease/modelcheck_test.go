@@ -22,7 +22,7 @@ type searchBounds struct {
 	maxSteps    int  // length of the longest trace; 0 means to continue until there are no new states
 }
 
-// TestHoldProtocol_EveryOrder_HasOneHolder is a bounded model checker for the hold protocol (P21, issue 65). Two clients
+// TestHoldProtocol_EveryOrder_HasOneHolder is a bounded model checker for the hold protocol (P21). Two clients
 // compete for one lock or election through two sidecars. The cluster is the real State, while the sidecars and clients are
 // the model in modelcheck_protocol_test.go. The test tries every order of their steps, breadth first, and prints a
 // shortest trace if one of these invariants fails:

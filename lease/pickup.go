@@ -1,7 +1,7 @@
 package lease
 
 // A standby may be dead or frozen when its turn comes. If it campaigns through a hold, its lease is then cut to
-// WaiterTTL, and gets its full TTL back only when a sidecar picks up the grant by renewing it (issue 65).
+// WaiterTTL, and gets its full TTL back only when a sidecar picks up the grant by renewing it.
 //
 // A dead sidecar picks up nothing. A live sidecar whose client may be frozen sets DeferPickup on its commands. These
 // learn that the leadership is on offer, but neither renew the lease nor return the grant. The sidecar clears the flag

@@ -2,8 +2,8 @@ package lease
 
 import "time"
 
-// Priorities alone would let preferred candidates in a crash loop take turns forever while a healthy standby waits
-// (issue 65). The standby that has waited longest therefore counts how often it is passed over, and leads next once it
+// Priorities alone would let preferred candidates in a crash loop take turns forever while a healthy standby waits.
+// The standby that has waited longest therefore counts how often it is passed over, and leads next once it
 // has reached a limit. The count belongs to that standby, so it does not matter how many priorities there are, or
 // whether the other candidates return with new leases and owners.
 //

@@ -78,7 +78,7 @@ func TestEndSilentHold_RenewedOnAnotherPath_LastsUntilThatDeadline(t *testing.T)
 }
 
 // A client moves its hold from connection 1 to connection 2 and closes the first, whose OpDisconnect is delayed. It then
-// renews the lease with its own requests, so connection 2 falls silent (issue 65).
+// renews the lease with its own requests, so connection 2 falls silent.
 func TestEndSilentHold_LateDisconnectOfEarlierHold_KeepsOwnRenewal(t *testing.T) {
 	r := newFixture(t)
 	r.doBatch(standby("leader", ttl(15*time.Second)), standby("rival"))

@@ -50,7 +50,7 @@ const (
 	maxTombstonesPerBucket = 4
 )
 
-// leaseHash identifies an ended lease by 64 bits of a salted SHA-256 (issue 68).
+// leaseHash identifies an ended lease by 64 bits of a salted SHA-256.
 //
 // At the highest rate that the default limits allow, a new ID collides with a tombstone about once in 50 years. Its
 // acquire is then rejected with LeaseEnded. A collision cannot grant or end anything, because live leases are looked up

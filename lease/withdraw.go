@@ -73,8 +73,8 @@ func (cl *claim) attachAcquireAttempt(c *Command, granted bool) (droppedReported
 // detachAcquireAttempt withdraws the i'th acquire attempt, which its sidecar has ended without being asked to.
 //
 // If the attempt may have reported the grant, it stays as a placeholder. The client may have closed another connection
-// because this one had taken over, and the delayed OpDisconnect of that connection must not release the grant (issue
-// 65). The placeholder moves to the end of the list, so that only a future attempt can replace it.
+// because this one had taken over, and the delayed OpDisconnect of that connection must not release the grant.
+// The placeholder moves to the end of the list, so that only a future attempt can replace it.
 func (cl *claim) detachAcquireAttempt(i int) {
 	attempt := cl.acquireAttempts[i]
 	cl.acquireAttempts = slices.Delete(cl.acquireAttempts, i, i+1)
@@ -211,7 +211,7 @@ func (s *commandExecutor) withdrawOnDisconnect(c *Command) Result {
 // that the OpDisconnect command c must not end it.
 //
 // A hold that has delivered the grant normally ends it. However, its disconnect may arrive late, when the client has long
-// been renewing the lease with requests of its own (issue 65).
+// been renewing the lease with requests of its own.
 func (s *stateReader) isGrantUsedElsewhere(c *Command, r *leaseRecord, cl *claim) bool {
 	if !c.GrantDelivered {
 		return cl.grantReported
@@ -224,7 +224,7 @@ func (s *stateReader) isGrantUsedElsewhere(c *Command, r *leaseRecord, cl *claim
 //
 // The order of the log is not the order in which the client sent its requests. The client may have closed this
 // connection because it had moved on to the other attempt, which overtook this one. A grant that the other attempt
-// protects is therefore given up only with proof that the client cannot rely on it (issue 65).
+// protects is therefore given up only with proof that the client cannot rely on it.
 func (s *stateReader) supersedesAttempt(c *Command, r *leaseRecord, cl *claim, earlier acquireAttempt) bool {
 	// An attempt through another node may still be in use.
 	sameNode := c.SupersedesEarlierAttempts && earlier.id&attemptNodeMask == c.AcquireAttemptID&attemptNodeMask

@@ -12,7 +12,7 @@ import (
 	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
-// At the connection limit, evictions pace the accept loop, so one host's backlog can take seconds (issue 66).
+// At the connection limit, evictions pace the accept loop, so one host's backlog can take seconds.
 func TestListenAPI_WithoutTLS_AnotherHostOvertakesBacklog(t *testing.T) {
 	t.Parallel()
 	f := httpFrontend{cfg: config.Serve{APIAddr: []string{"127.0.0.1:0"}}, log: slog.New(slog.DiscardHandler)}

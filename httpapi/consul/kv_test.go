@@ -76,7 +76,7 @@ func TestListKeys_HeldKeyWithoutValue_IsListedAndDeleted(t *testing.T) {
 	})
 }
 
-// The native API accepts the lease of a session like any other (issue 65).
+// The native API accepts the lease of a session like any other.
 func TestAcquireKey_SessionSharesLock_ReturnsFalse(t *testing.T) {
 	withSessions(t, ephemeralKeys, func(g *fakeCluster) {
 		for session := range g.names {

@@ -252,7 +252,7 @@ func (l *ConnLimiter) chooseConnToEvictLocked(c *trackedConn) (victim *trackedCo
 }
 
 // spareUnknown returns how many connections of unknown callers eviction may pass over. The TLS handshake of a distant or
-// busy client takes longer than minIdleBeforeEviction, so a flood would otherwise evict every attempt (issue 66).
+// busy client takes longer than minIdleBeforeEviction, so a flood would otherwise evict every attempt.
 func (l *ConnLimiter) spareUnknown() int { return l.limit / 16 }
 
 // chooseUnknownLocked returns one of the oldest connections of unknown callers, or nil if none became idle before c. It

@@ -11,7 +11,7 @@ import (
 // Accept. It is safe for concurrent use.
 //
 // The kernel's backlog is first come, first served, so one host that opens thousands of connections makes all others wait
-// for its TLS handshakes and evictions. Until a request arrives, only the address distinguishes callers (issue 66).
+// for its TLS handshakes and evictions. Until a request arrives, only the address distinguishes callers.
 type FairListener struct {
 	net.Listener
 	limit  int

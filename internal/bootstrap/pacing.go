@@ -8,7 +8,7 @@ import (
 )
 
 // If every node probed every other ten times a second, forty nodes would spend a core each on TLS handshakes. This file
-// decides when a node runs its next round of probes (issue 68). See "Pacing" in the package documentation.
+// decides when a node runs its next round of probes. See "Pacing" in the package documentation.
 
 const (
 	// SmallUnionSize is the number of addresses up to which a node probes at full speed.

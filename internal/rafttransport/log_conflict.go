@@ -8,7 +8,7 @@ import (
 
 // A follower does not compare its committed entries with the leader's; see dropCommittedEntries. They can differ if a
 // quorum was restored from old disks. The follower would then apply the leader's later entries to another state, and
-// silently diverge (issue 65). The check in this file needs no disk access, because terms never decrease along a log.
+// silently diverge. The check in this file needs no disk access, because terms never decrease along a log.
 
 // EntryID identifies a Raft log entry.
 type EntryID struct{ Index, Term uint64 }

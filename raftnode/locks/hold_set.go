@@ -95,7 +95,7 @@ func (s *Service) HasActiveClients() bool { return s.renewer.hasLeases() }
 
 // ActiveClients iterates over the connected clients that hold or wait for something through this sidecar, in no particular
 // order. It does not contact the cluster. A hold appears once for each of its locks, so there can be hundreds of
-// thousands of entries (issue 66).
+// thousands of entries.
 func (s *Service) ActiveClients() iter.Seq[ActiveClient] {
 	return func(yield func(ActiveClient) bool) {
 		for _, l := range s.renewer.leases() {

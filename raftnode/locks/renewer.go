@@ -261,7 +261,7 @@ func (r *renewer) renewBatch(ctx context.Context, batch []*trackedLease) {
 }
 
 // responseTimeout returns how long to wait for a batch that has been proposed. It grows with the TTLs:
-// with a fixed timeout, a cluster that is slightly slower would confirm no renewal, and lose every hold (issue 66).
+// with a fixed timeout, a cluster that is slightly slower would confirm no renewal, and lose every hold.
 func (r *renewer) responseTimeout(batch []*trackedLease) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -12,7 +12,7 @@ import (
 const maxLeaderBackoff = time.Second
 
 // leaderBackoff spaces out the attempts of a request while there is no Raft leader. There can be thousands of such
-// requests, and the election needs the CPU time (issue 68). A change of the leader ends the delay, so it matters only if
+// requests, and the election needs the CPU time. A change of the leader ends the delay, so it matters only if
 // the new leader is not ready yet. The zero value is ready to use.
 type leaderBackoff struct{ delay time.Duration }
 

@@ -12,7 +12,7 @@ import (
 const maxWithdrawalBacklog = 1024
 
 // withdrawalBacklog counts each caller's background withdrawals. They outlive the reservations of their requests, so a
-// client that keeps disconnecting could otherwise start them faster than the cluster applies them (issue 66).
+// client that keeps disconnecting could otherwise start them faster than the cluster applies them.
 //
 // It is not a [budget.Budget], because a withdrawal cannot be rejected, and one caller's excess must not delay another.
 // It is safe for concurrent use.

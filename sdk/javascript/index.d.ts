@@ -40,7 +40,7 @@ export interface ClientOptions {
   retryTimeout?: Duration | undefined;
   /**
    * How long close, and a leader loop that is stopped, wait for your callbacks. After that, their locks are lost and
-   * left to expire (issue 67). Default: "30s".
+   * left to expire. Default: "30s".
    */
   closeTimeout?: Duration | undefined;
   /** Receives a warning for each lost lock and each failure that no caller sees. Default: console. */
@@ -167,7 +167,7 @@ export interface Grant {
   confirm(): Promise<void>;
   /**
    * Declares that the grant is meant to last until the client is closed, which turns off the warning for a grant that
-   * is garbage collected without a release. The lock stays held in either case (issue 67).
+   * is garbage collected without a release. The lock stays held in either case.
    */
   detach(): void;
   /** Returns what this or an earlier holder has saved, or undefined. It retries for as long as the lock is held. */
@@ -254,7 +254,7 @@ export class Client {
   /**
    * Yields the current leader of an election, or null if there is none, and then each change of the leader or its
    * value. Changes in quick succession may be merged. During an outage, it yields nothing and keeps retrying. The
-   * iteration ends without an error when the signal is aborted or the client is closed (issue 67).
+   * iteration ends without an error when the signal is aborted or the client is closed.
    */
   observe(name: string, options?: { signal?: AbortSignal | undefined }): AsyncGenerator<Leader | null, void, void>;
 

@@ -1,6 +1,6 @@
 import type { Client, ClientOptions, Grant } from "./index.js";
 
-/** A real one-node cluster on free loopback ports, with its data in a temporary directory (issue 67). */
+/** A real one-node cluster on free loopback ports, with its data in a temporary directory. */
 export interface Sidecar {
   /** The URL of the API, for example for $SIDELOCK_SERVER of a child process. */
   readonly server: string;

@@ -16,7 +16,7 @@ import (
 	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
-// These tests check that a closed connection releases a lock if, and only if, the client itself closed it (issue 65).
+// These tests check that a closed connection releases a lock if, and only if, the client itself closed it.
 
 // hourTTL is for a lock that only a release can free.
 const hourTTL = 3600

@@ -22,8 +22,7 @@ func (s *slowHandshakes) Write(data []byte) (int, error) {
 	return len(data), nil
 }
 
-// A busy sidecar queues TLS handshakes. A client that always started over after the same time would never get through
-// (issue 66).
+// A busy sidecar queues TLS handshakes. A client that always started over after the same time would never get through.
 func TestClient_SlowHandshakes_Reconnects(t *testing.T) {
 	t.Parallel()
 	n := startTLSNode(t)

@@ -17,7 +17,7 @@ import (
 )
 
 // A sidecar reads a pipeline in order. If keepalives wait behind all resumes, a client takes a busy sidecar for a dead one,
-// and starts over until its locks expire (issue 66).
+// and starts over until its locks expire.
 func TestClient_ManyResumes_KeepAlivesOvertakeThem(t *testing.T) {
 	t.Parallel()
 	const holds, maxInFlight = 1030, 1024

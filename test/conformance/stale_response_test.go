@@ -17,7 +17,7 @@ import (
 
 // TestClient_GrantOvertakesResponseToRetry_KeepsLock stalls an acquire until the client retries it on a second
 // connection. The response to the retry says that the lock is not available, but arrives only after the first connection
-// has delivered the grant. A client that took it for a loss would give up a lock under which its work runs (issue 65).
+// has delivered the grant. A client that took it for a loss would give up a lock under which its work runs.
 func TestClient_GrantOvertakesResponseToRetry_KeepsLock(t *testing.T) {
 	t.Parallel()
 	n := testcluster.Start(t, 1).Nodes[0]
@@ -73,8 +73,7 @@ func overtakeResponse(t *testing.T, n *testcluster.Node, l language, lock, wait,
 
 // TestClient_ExpiredGrantArrivesAfterNewOne_KeepsLock delivers a grant with a lower token on the second connection, after
 // the first has delivered the current grant. That happens if the response is delayed until the cluster has forgotten
-// the lease, and the first request then creates it again. The test edits the token, because that takes over a minute
-// (issue 65).
+// the lease, and the first request then creates it again. The test edits the token, because that takes over a minute.
 func TestClient_ExpiredGrantArrivesAfterNewOne_KeepsLock(t *testing.T) {
 	t.Parallel()
 	n := testcluster.Start(t, 1).Nodes[0]

@@ -62,7 +62,7 @@ func (ch *Child) pidsOutsideGroup() []int {
 //
 // The chain of an orphan leads straight to this process, and the kernel does not record where the orphan came from. It
 // counts as the command's unless its process group predates the command, like that of a helper that a container's entry
-// point started before it execed sidelock. The environment is no evidence, because a process can replace it (issue 65).
+// point started before it execed sidelock. The environment is no evidence, because a process can replace it.
 func (ch *Child) isSelfOrDescendant(pid int, procs map[int]procInfo) bool {
 	for range procs { // bounded, because reused PIDs can form a cycle
 		switch parent := procs[pid].parentPID; {

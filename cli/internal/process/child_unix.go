@@ -137,7 +137,7 @@ func (ch *Child) Terminate() {
 }
 
 // Kill sends SIGKILL to all processes of the command. It stops them first, because one may be a nested `sidelock run`,
-// whose death releases the lock under which others work (issue 65).
+// whose death releases the lock under which others work.
 func (ch *Child) Kill() {
 	ch.stop(ch.pidsOutsideGroup)
 	ch.signalAll(syscall.SIGKILL)
@@ -147,7 +147,7 @@ func (ch *Child) Kill() {
 // their own session (setsid) are ignored. It must be called only after receiving from ch.Exited.
 //
 // A scan can miss a chain of short-lived processes, but a signal to their group cannot. AllExited therefore kills the
-// groups that appear to have only zombies (issue 65).
+// groups that appear to have only zombies.
 func (ch *Child) AllExited() bool {
 	if !errors.Is(ch.SendSignal(-ch.PGID, 0), syscall.ESRCH) && !ch.finishGroup(ch.PGID) {
 		return false

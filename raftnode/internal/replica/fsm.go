@@ -345,7 +345,7 @@ type Recorder interface {
 
 const (
 	// maxRunningQueries is the number of queries that may hold or wait for the state's lock. Each log entry waits for all of
-	// them, and even a query with a small result can take milliseconds (issue 66).
+	// them, and even a query with a small result can take milliseconds.
 	maxRunningQueries = 8
 	// minQueryTimeToYield is how long a query must take to yield the processor afterward.
 	minQueryTimeToYield = 100 * time.Microsecond

@@ -127,7 +127,7 @@ func (l *LeaderTerm) writeInitialSettings(ctx context.Context, settings lease.Se
 // raiseTokensToClock raises the fencing token counter from lastToken to the wall clock.
 //
 // If all disks were restored from snapshots, the log lacks the tokens that were issued since, and no node can tell that
-// from a restart (issue 65). The first leader that serves after a restart therefore skips all tokens that can have
+// from a restart. The first leader that serves after a restart therefore skips all tokens that can have
 // been issued by now. Later leaders do not, so a wrong clock has no effect on the tokens of a running cluster.
 //
 // A clock that is obviously wrong is ignored, because a restart must not depend on it.

@@ -260,7 +260,7 @@ const (
 //
 // Some commands cost many times as much as others. Full batches of those would make other callers wait long for their
 // turn. They would also keep the leader's state machine busy without a break, so that a follower with slightly less CPU
-// time could never catch up (issue 66).
+// time could never catch up.
 func (q *Queue) adaptBatchLimit(commitTime, applyTime time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

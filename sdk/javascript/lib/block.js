@@ -38,7 +38,7 @@ class Block {
 
   /**
    * Waits for the end of a block that has been told to stop, and resolves with true. If the callback still runs after
-   * timeout milliseconds, it reports a loss, leaves the lease to expire, and resolves with false (issue 67).
+   * timeout milliseconds, it reports a loss, leaves the lease to expire, and resolves with false.
    */
   drain(timeout) {
     return (this.#drained ??= this.#drain(timeout));

@@ -245,7 +245,7 @@ class Hold {
   /** Once the time is up, reports the loss and stops the renewals. It does not release, because the work may run on. */
   enforceMaxHold() {
     if (this.#renewUntil === Infinity || this.#phase === RELEASING || now() < this.#renewUntil) return;
-    // Also abandon a resume without a response, which the sidecar may have granted already (issue 65).
+    // Also abandon a resume without a response, which the sidecar may have granted already.
     this.#requests = this.#requests.map((open) => (open.op === "abandon" ? open : open.pipeline.abandon(open)));
     this.lose("max_hold_exceeded", `it was held for longer than ${this.#options.maxHold}ms`);
   }

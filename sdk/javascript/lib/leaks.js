@@ -1,6 +1,6 @@
 "use strict";
 
-/** Warns about a grant that nobody can release. It stays held, because its work may still be running (issue 67). */
+/** Warns about a grant that nobody can release. It stays held, because its work may still be running. */
 class LeakDetector {
   #registry;
   // Registering a grant takes microseconds, and most are released before the next tick.

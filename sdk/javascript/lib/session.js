@@ -188,7 +188,7 @@ class Session {
 
   /**
    * Returns when to declare a hold lost unless a response extends its deadline. If the process woke before the lease can
-   * expire, the work can still stop in time, so it must be told in time (issue 65).
+   * expire, the work can still stop in time, so it must be told in time.
    */
   lossTime({ validUntil, grace }) {
     const stopAt = validUntil - grace;
@@ -269,7 +269,7 @@ class Session {
 
   /**
    * Warns about waiters whose lock this client has held ever since they started. They may be nested acquires that no
-   * stack trace reveals, or merely concurrent ones (issue 67).
+   * stack trace reveals, or merely concurrent ones.
    */
   #warnAboutNesting(waiters) {
     const waitingSince = new Map();

@@ -1,6 +1,6 @@
 "use strict";
 
-// This module computes the Sidelock-Socket header, from which a sidecar can tell that no proxy is in between (issue 65).
+// This module computes the Sidelock-Socket header, from which a sidecar can tell that no proxy is in between.
 // The sidecar describes its own end of the connection in the same way. Only if the descriptions are equal does it
 // release the locks when the connection is closed. Without the header, they expire.
 

@@ -1,4 +1,4 @@
-"""Tests of calls from finalizers, signal handlers and thread pools, which must not hang their process (issue 67)."""
+"""Tests of calls from finalizers, signal handlers and thread pools, which must not hang their process."""
 
 import asyncio
 import contextvars

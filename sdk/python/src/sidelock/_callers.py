@@ -30,7 +30,7 @@ def in_loop_callback() -> bool:
 def forward_exit(error: BaseException) -> None:
     """Raises a request to exit in gevent's main greenlet, and ignores other errors.
 
-    With gevent, a signal handler can run in one of the client's threads, which would drop its exception (issue 67).
+    With gevent, a signal handler can run in one of the client's threads, which would drop its exception.
     """
     if isinstance(error, (KeyboardInterrupt, SystemExit)) and (gevent := sys.modules.get("gevent")):
         if gevent.getcurrent().parent is not None:

@@ -47,7 +47,7 @@ class Client:
             UnavailableError. For the rest of that outage, acquires and releases wait at most 1 s.
             It does not apply to an acquire that has entered the queue.
         close_timeout: How long the work may take to stop after close or LeaderLoop.stop. Its lease is
-            then left to expire, and a leader is lost with the reason "close_timeout" (issue 67).
+            then left to expire, and a leader is lost with the reason "close_timeout".
     """
 
     def __init__(
@@ -243,7 +243,7 @@ class Client:
         return read_leader(self._core.endpoint, name, self._core.unavailable_timeout, self._core.check_open)
 
     def observe(self, name: str) -> Observer:
-        """Returns an iterator that yields the leader of an election, or None, and then each change (issue 67).
+        """Returns an iterator that yields the leader of an election, or None, and then each change.
 
         It yields nothing during an outage, and may skip a state that is soon replaced. It ends when it or
         the client is closed, and raises errors that a retry cannot fix, such as ForbiddenError.

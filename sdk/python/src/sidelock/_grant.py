@@ -41,7 +41,7 @@ def _request_slots() -> asyncio.Semaphore:
 async def run_blocking(function: Callable[[Check], T]) -> T:
     """Runs a retry loop in a thread, and keeps it from making another attempt after a cancellation.
 
-    It avoids the loop's executor, whose threads may all be waiting for the caller's lock (issue 67).
+    It avoids the loop's executor, whose threads may all be waiting for the caller's lock.
     """
     abandoned = False
     results: list[T] = []
@@ -88,7 +88,7 @@ class _BaseGrant:
             hold.collected = True
 
     def detach(self) -> None:
-        """Declares that the lock outlives this object, or the thread or task that acquired it (issue 67).
+        """Declares that the lock outlives this object, or the thread or task that acquired it.
 
         Garbage collection then neither logs a warning nor releases the lock. Outside a `with` block,
         another acquire by the same caller no longer counts as nested.
@@ -219,7 +219,7 @@ class _BaseGrant:
         elif isinstance(error, SystemExit) and not error.code:  # it would report success
             try:
                 self._finish_release()
-            except SidelockError as failure:  # a caller that retries after it would ignore SIGTERM (issue 67)
+            except SidelockError as failure:  # a caller that retries after it would ignore SIGTERM
                 raise SystemExit(str(failure)) from failure
         if error is None and self._hold.stop_requested.values:  # the work may have returned early
             raise self._hold.lost_error("stopped")
@@ -461,7 +461,7 @@ class AsyncGrant(_BaseGrant):
     def _handle_loss(self, error: LockLostError) -> None:
         hold = self._hold
         time_left = hold.stop_at + hold.spec.grace - now()
-        # A cancellation can be dropped, for example by asyncio.wait_for before Python 3.12 (issue 65).
+        # A cancellation can be dropped, for example by asyncio.wait_for before Python 3.12.
         if not self._own_cancellations or time_left <= 0:
             self._cancel_task(error)
         if self._task and not self._task.done():

@@ -367,7 +367,7 @@ class Hold(HoldStatus):
                 self.release()
 
     def _warn_if_possibly_nested(self) -> None:
-        """Warns once about a grant of this client that has been held throughout this wait (issue 67)."""
+        """Warns once about a grant of this client that has been held throughout this wait."""
         for name in self.spec.names:
             for holder in self.manager.granted.get((self.spec.kind, name), ()):
                 if holder._granted_at <= self._started_at and not holder._nesting_logged:

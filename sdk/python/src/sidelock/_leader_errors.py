@@ -10,7 +10,7 @@ from ._sync import log
 
 
 class LeaderErrors:
-    """Decides which errors end a leader loop, and logs the others (issue 67)."""
+    """Decides which errors end a leader loop, and logs the others."""
 
     def __init__(self) -> None:
         self._last_message = ""

@@ -110,7 +110,7 @@ class Manager:
     def wait_for(self, outcome: Latch[Any]) -> bool:
         """Waits for the outcome of a hold, and returns False if the I/O thread stops making progress.
 
-        A finalizer can run in any thread, so the I/O thread may itself be waiting for the caller (issue 67).
+        A finalizer can run in any thread, so the I/O thread may itself be waiting for the caller.
         """
         stalls = 0
         while stalls < _MAX_STALL_CHECKS:
@@ -175,7 +175,7 @@ class Manager:
             self._abort_commands(error)
             log.error("I/O thread failed; all locks of this client are lost", exc_info=cause)
             self._log_warnings()
-        finally:  # the cause may strike again, for example if it is a logging handler that raises (issue 65)
+        finally:  # the cause may strike again, for example if it is a logging handler that raises
             while any(not hold.released.values and now() < hold.stop_at + hold.spec.grace for hold in self.holds):
                 time.sleep(0.02)
 
@@ -279,7 +279,7 @@ class Manager:
         """Returns how long an overdue grant may wait for a keepalive: zero unless a pause can explain it.
 
         validity is the time until its lease can expire. If the process woke before that, the work can
-        still stop in time, so it must be told in time (issue 65).
+        still stop in time, so it must be told in time.
         """
         if self._since_pause > _MAX_RESYNC_TIMEOUT or not self.active or self.active.silence > _MAX_RESYNC_TIMEOUT:
             return 0

@@ -1,4 +1,4 @@
-"""Detection of an acquire that would wait for its own caller (issue 67)."""
+"""Detection of an acquire that would wait for its own caller."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A real one-node sidecar for the tests of an application (issue 67). It requires a POSIX system."""
+"""A real one-node sidecar for the tests of an application. It requires a POSIX system."""
 
 from __future__ import annotations
 

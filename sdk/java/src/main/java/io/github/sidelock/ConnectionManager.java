@@ -229,7 +229,7 @@ final class ConnectionManager {
 
     /**
      * Closes the retired pipelines that nothing depends on. If the threads of one have died, its abandons never get a
-     * response. The sidecar would renew those locks forever, or the garbage collector would close it early (issue 65).
+     * response. The sidecar would renew those locks forever, or the garbage collector would close it early.
      */
     private void closeRetired(long now) {
         for (var pipeline : List.copyOf(retired)) {
@@ -242,7 +242,7 @@ final class ConnectionManager {
 
     /**
      * Returns when to declare a hold lost unless a response extends its deadline. If the process woke before the lease
-     * can expire, the work can still stop in time, so it must be told in time (issue 65).
+     * can expire, the work can still stop in time, so it must be told in time.
      */
     long lossTime(Hold hold) {
         if (resyncUntil == 0 || pauseEndedAt < hold.stopAt) {
@@ -293,7 +293,7 @@ final class ConnectionManager {
         } else if (!pending.isBusyConnecting(now)) {
             pending.unresponsiveTime += runTime;
             // Give up early only if another sidecar might respond sooner. A busy sidecar queues TLS handshakes, so each
-            // timeout doubles the next one (issue 66).
+            // timeout doubles the next one.
             long timeout = (endpoint.hasAlternatives() ? SECOND : 4 * SECOND) << Math.min(openTimeouts, 3);
             if (pending.unresponsiveTime > Math.min(timeout, 8 * SECOND)) {
                 openTimeouts++;

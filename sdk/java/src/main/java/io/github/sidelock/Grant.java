@@ -22,7 +22,7 @@ import java.util.function.Consumer;
  *
  * <p>If a grant is garbage collected without being closed or {@linkplain #detach detached}, the client logs a warning.
  * It releases the grant once its thread has ended, unless that is the main thread, another thread has used the grant,
- * or it has an {@code onLost} callback (issue 67).
+ * or it has an {@code onLost} callback.
  *
  * <p>The class is not final, so that tests can mock it.
  */

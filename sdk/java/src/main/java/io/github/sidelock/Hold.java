@@ -86,7 +86,7 @@ final class Hold {
         return phase == Phase.HELD || phase == Phase.LOST;
     }
 
-    /** Keeps the acquire out of the queue, where it could wait for its own thread (issue 67). */
+    /** Keeps the acquire out of the queue, where it could wait for its own thread. */
     void markNested() {
         nested = true;
         waitDeadline = startedAt;
@@ -319,7 +319,7 @@ final class Hold {
         }
     }
 
-    /** Handles a grant that nobody can close. It stays held if its work may still be running (issue 67). */
+    /** Handles a grant that nobody can close. It stays held if its work may still be running. */
     private void handleLeak() {
         if (!leakLogged) {
             leakLogged = true;
@@ -345,7 +345,7 @@ final class Hold {
         } else {
             stalledTime = progressed && request != null && !request.sent ? 0 : stalledTime + waitedTime;
         }
-        // A waiter that has been queued waits through an outage, for as long as it would wait for the lock (issue 67).
+        // A waiter that has been queued waits through an outage, for as long as it would wait for the lock.
         if (wasQueued ? now >= waitDeadline && stalledTime > SECOND : stalledTime > manager.currentRetryTimeout()) {
             var cause = !manager.lastFailure.isEmpty() ? manager.lastFailure
                 : !lastError.isEmpty() ? lastError : "no response; the sidecar is hung or the cluster has no quorum";

@@ -13,7 +13,7 @@ import java.util.function.Consumer;
  *
  * <p>The loop campaigns again after a loss or a transfer, and during an outage. It exits when it is closed, when the
  * task returns or throws while it still leads, or when the cluster rejects the candidacy. An exception that the task
- * throws after a loss is logged (issue 67). The loop is safe for concurrent use.
+ * throws after a loss is logged. The loop is safe for concurrent use.
  *
  * <p>The class is not final, so that tests can mock it.
  */
@@ -157,7 +157,7 @@ public class LeaderLoop implements AutoCloseable {
      * unless the task itself calls it.
      *
      * <p>If the task outlasts {@link SidelockClient.Builder#closeTimeout} or has called {@code System.exit}, the
-     * leadership is lost with the code {@code close_timeout} and left to expire (issue 67).
+     * leadership is lost with the code {@code close_timeout} and left to expire.
      */
     @Override
     public void close() {

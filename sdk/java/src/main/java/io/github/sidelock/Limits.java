@@ -5,7 +5,7 @@ import java.util.Map;
 
 /**
  * The sidecar's limits on an acquire. The client checks them itself, because the response to an oversized line of a
- * pipeline has no request ID (issue 67). Each method throws {@link InvalidRequestException} for invalid input.
+ * pipeline has no request ID. Each method throws {@link InvalidRequestException} for invalid input.
  */
 final class Limits {
     private static final int MAX_OWNER_BYTES = 256;

@@ -56,7 +56,7 @@ final class LossSignal {
         }
     }
 
-    /** Interrupts the work on a thread without a loss. A later loss does not interrupt it again (issue 67). */
+    /** Interrupts the work on a thread without a loss. A later loss does not interrupt it again. */
     void requestStop(Thread thread) {
         stoppedThread = thread;
         interruptOnce(thread);
@@ -100,7 +100,7 @@ final class LossSignal {
 
     /**
      * Also clears the interrupt that a loss has caused, so that it cannot reach the thread's next task. A thread has
-     * only one interrupt flag, so that is set again if an enclosing grant is lost or stopped too (issue 65).
+     * only one interrupt flag, so that is set again if an enclosing grant is lost or stopped too.
      */
     void stopInterrupting() {
         var enclosing = INTERRUPTING.get();

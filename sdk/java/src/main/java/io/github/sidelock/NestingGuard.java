@@ -37,7 +37,7 @@ final class NestingGuard {
 
     /**
      * Warns once about each grant that another thread has held throughout a long wait. The client cannot tell whether
-     * that thread is waiting for the waiter (issue 67).
+     * that thread is waiting for the waiter.
      */
     void warnAboutLongWaiters() {
         if (waitingSince.isEmpty()) {

@@ -31,7 +31,7 @@ final class Notifier {
 
     /**
      * Logs a message and its cause, which may be null. While the JVM shuts down, it also writes to standard error,
-     * because logging frameworks remove their handlers in shutdown hooks of their own (issue 67).
+     * because logging frameworks remove their handlers in shutdown hooks of their own.
      */
     static void log(Level level, String message, Throwable cause) {
         System.getLogger("io.github.sidelock").log(level, message, cause);

@@ -60,7 +60,7 @@ final class OpenRequests {
 
     /**
      * Cancels the requests that wait for or hold the resource. An abandon keeps its pipeline open until it has had a
-     * response, because it may not have been written yet, and a close without it would release the resource (issue 65).
+     * response, because it may not have been written yet, and a close without it would release the resource.
      */
     void cancelAll() {
         while (!requests.isEmpty()) {
@@ -71,7 +71,7 @@ final class OpenRequests {
         }
     }
 
-    /** Abandons all requests, even a resume without a response, which the sidecar may have granted (issue 65). */
+    /** Abandons all requests, even a resume without a response, which the sidecar may have granted. */
     void abandonAll() {
         for (int i = 0; i < requests.size(); i++) {
             if (!requests.get(i).op.equals("abandon")) {

@@ -20,7 +20,7 @@ final class Pipeline {
      */
     private static final int MAX_IN_FLIGHT = 128;
 
-    /** Behind thousands of resumes, a keepalive would time out, and the client would start over (issue 66). */
+    /** Behind thousands of resumes, a keepalive would time out, and the client would start over. */
     private static final int MAX_RESUMES_IN_FLIGHT = 1024;
 
     /** The longest time that the client's own work on a new connection does not count toward timeouts. */

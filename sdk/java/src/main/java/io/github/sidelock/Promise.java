@@ -7,7 +7,7 @@ import java.util.concurrent.TimeUnit;
 
 /**
  * A result that application threads wait for. A {@code CompletableFuture} is unsuitable: on a thread of the common
- * pool, it runs other tasks while it waits, and those may queue behind the grant that it is waiting for (issue 67).
+ * pool, it runs other tasks while it waits, and those may queue behind the grant that it is waiting for.
  */
 final class Promise<T> {
     private final CountDownLatch done = new CountDownLatch(1);

@@ -74,7 +74,7 @@ public class SidelockClient implements AutoCloseable {
 
     /**
      * Acquires a lock. Waiters are served in order. Locks are not reentrant: if the thread already holds the lock,
-     * the method does not wait, and succeeds only if there is a free slot and no queue (issue 67).
+     * the method does not wait, and succeeds only if there is a free slot and no queue.
      *
      * @throws LockHeldException if the lock is still held after {@link LockOptions.Builder#maxWait}
      * @throws LockLostException if {@link LockOptions.Builder#maxHold} passed before the work could start
@@ -169,7 +169,7 @@ public class SidelockClient implements AutoCloseable {
 
     /**
      * Calls the listener with the current {@linkplain #leader leader}, and then with each change, until the observer or
-     * the client is closed (issue 67). The calls come from one thread, and may skip a brief term. An outage causes no
+     * the client is closed. The calls come from one thread, and may skip a brief term. An outage causes no
      * call, so the last leader may be out of date. An exception from the listener is logged.
      */
     public ElectionObserver observe(String election, Consumer<? super Optional<Leader>> listener) {
@@ -363,7 +363,7 @@ public class SidelockClient implements AutoCloseable {
 
         /**
          * Sets how long closing the client or a {@link LeaderLoop} waits for the work to stop. The default is 30
-         * seconds. A grant that is still in use by then is lost and left to expire (issue 67).
+         * seconds. A grant that is still in use by then is lost and left to expire.
          */
         public Builder closeTimeout(Duration closeTimeout) {
             LockOptions.require(!closeTimeout.isNegative(), "closeTimeout must not be negative");

@@ -15,8 +15,8 @@ import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.function.Consumer;
 
 /**
- * A real one-node sidecar for the tests of an application, on free loopback ports and in a temporary directory (issue
- * 67). It works with any test framework, and is safe for concurrent use.
+ * A real one-node sidecar for the tests of an application, on free loopback ports and in a temporary directory.
+ * It works with any test framework, and is safe for concurrent use.
  *
  * <p>It runs {@code SIDELOCK_BINARY}, or else {@code sidelock} from the PATH. Both the sidecar and its clients ignore
  * all other {@code SIDELOCK_} variables.

@@ -32,7 +32,7 @@ import org.junit.Rule;
 import org.junit.Test;
 import org.junit.rules.Timeout;
 
-/** Tests how the client meets thread pools, interrupts, the garbage collector and shutdown (issue 67). */
+/** Tests how the client meets thread pools, interrupts, the garbage collector and shutdown. */
 public class RuntimeTest {
     private static final TestSidecar SIDECAR = TestSidecar.start();
     private static final Logger LOGGER = Logger.getLogger("io.github.sidelock");
