@@ -171,6 +171,8 @@ tls:
   clientCASecret: ""
 clusterDomain: cluster.local
 
+# Give each application its own key, so that a faulty client does not cost others their locks or exhaust a node's memory.
+# Tenants that deliberately attack each other's availability need separate clusters.
 auth:
   # A Secret whose key "keys.yaml" is a complete auth file. If this is set, auth.keys is ignored.
   existingSecret: ""
