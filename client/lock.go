@@ -189,7 +189,7 @@ func (l *Lock) ReleaseWithExitCode(ctx context.Context, code uint8) error {
 // If a program never calls Release, other clients wait for as long as it runs; [Client.With] releases the lock
 // automatically. When the program exits or crashes, a sidecar on the same machine normally releases the lock
 // immediately. Otherwise, or if a proxy is in between, the lock expires after its TTL. See "When a crashed holder's lock
-// is freed" in docs/concepts/guarantees.md.
+// is freed" in docs/concepts/failures.md.
 func (c *Client) Lock(ctx context.Context, name string, o LockOptions) (*Lock, error) {
 	return c.lock(ctx, name, o, false)
 }

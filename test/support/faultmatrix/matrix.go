@@ -83,7 +83,7 @@ func (c Cell) isKnownLimitation() bool { return c.Fault == PacketLoss && c.Role 
 // maxDelayWithHealthyLeader is the MaxDelay of all cells in which the faulty node is not the Raft leader.
 const maxDelayWithHealthyLeader = time.Second
 
-// table is the source of "One faulty node" in docs/concepts/guarantees.md. A proxy has no log, so it may never notice
+// table is the source of "One faulty node" in docs/concepts/failures.md. A proxy has no log, so it may never notice
 // that its disk is faulty.
 var table = []struct {
 	fault                 Fault
