@@ -124,10 +124,12 @@ func (c *busyFollower) checkUnderLoad(proxy *testcluster.Node, crowds []crowd) {
 		streams[role] = n.OpenStream("GET", "/v1/events", header).WantStarted(t)
 		streams[role].Await(testenv.Timeout, "state")
 	}
-	for _, crowd := range crowds {
-		c.wantAccepted(crowd)
+	for _, load := range crowds {
+		c.wantAccepted(load)
 	}
-	startCrowds(t, crowds)
+	for _, load := range crowds {
+		startCrowds(t, []crowd{load}) // in one process, the readers would slow down the writers
+	}
 	var renewing sync.WaitGroup
 	defer renewing.Wait()
 	renewing.Go(func() { checkBystanders(t, []*bystander{holder}, grants*time.Second) })
