@@ -347,3 +347,16 @@ func TestBudgets_RenewalsOnManyPipelines_AreLimitedPerKey(t *testing.T) {
 		}
 	})
 }
+
+func TestBudgets_ConsulLockMonitor_SendsEssentialQueries(t *testing.T) {
+	for query, want := range map[string]budget.Class{"": budget.Ordinary, "?consistent": budget.Essential} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newSharedSidecar(t, newStateNode(1, func(ctx context.Context, _ *lease.QueryResult) {
+				if got := budget.ClassFrom(ctx); got != want {
+					t.Errorf("%q: the query has class %d, want %d", query, got, want)
+				}
+			}), 0)
+			s.wantServedAtOnce(greedyKey, formRequest("GET", "/v1/kv/team-a/0"+query, ""))
+		})
+	}
+}

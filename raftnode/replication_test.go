@@ -405,10 +405,11 @@ func dialForwardServer(s *forward.Server) net.Conn {
 }
 
 // forwardQueries sends a query count times, without reading the results.
-func forwardQueries(conn net.Conn, caller string, q lease.Query, count int) {
+func forwardQueries(conn net.Conn, caller string, class budget.Class, q lease.Query, count int) {
 	const frameQuery, term = 2, 0
 	requestID := make([]byte, 8)
-	body := slices.Concat(requestID, []byte{frameQuery, term, byte(len(caller))}, []byte(caller), lease.AppendMessage(nil, &q))
+	body := slices.Concat(requestID, []byte{frameQuery, term, byte(class), byte(len(caller))}, []byte(caller),
+		lease.AppendMessage(nil, &q))
 	frame := append(binary.BigEndian.AppendUint32(nil, uint32(len(body))), body...)
 	_, _ = conn.Write(slices.Repeat(frame, count)) // if it fails, so does the next read
 }
@@ -431,26 +432,33 @@ func TestBackpressure_ForwardedQueries_AreChargedToTheirCaller(t *testing.T) {
 					t.Error(err)
 				}
 				self := &clusterview.Self{ClusterName: func() string { return "" }}
-				s := &forward.Server{Replica: leader.replica, Peers: clusterview.NewTable(self, peer.NewRegistry(nil), time.Second)}
-				wantResponse := func(caller string, kind byte) {
+				s := &forward.Server{
+					Replica: leader.replica,
+					Reads:   leader.reads,
+					Peers:   clusterview.NewTable(self, peer.NewRegistry(nil), time.Second),
+				}
+				wantResponse := func(caller string, class budget.Class, kind byte) {
 					conn := dialForwardServer(s)
 					defer conn.Close()
-					forwardQueries(conn, caller, test.query, 1)
+					forwardQueries(conn, caller, class, test.query, 1)
 					var header [13]byte
 					if _, err := io.ReadFull(conn, header[:]); err != nil || header[12] != kind {
 						t.Errorf("%s: got frame kind %d and error %v, want kind %d", caller, header[12], err, kind)
 					}
 				}
 				stalled := dialForwardServer(s)
-				forwardQueries(stalled, "greedy", test.query, 1) // its result blocks the server's writer
+				forwardQueries(stalled, "greedy", budget.Ordinary, test.query, 1) // its result blocks the server's writer
 				tc.sleep(100 * time.Millisecond)
-				forwardQueries(stalled, "greedy", test.query, test.count)
+				forwardQueries(stalled, "greedy", budget.Ordinary, test.query, test.count)
 				tc.sleep(100 * time.Millisecond)
-				wantResponse("modest", frameOK)
-				wantResponse("greedy", frameOverloaded)
+				wantResponse("modest", budget.Ordinary, frameOK)
+				wantResponse("greedy", budget.Ordinary, frameOverloaded)
+				if name == "slots" {
+					wantResponse("greedy", budget.Essential, frameOK)
+				}
 				stalled.Close()
 				tc.sleep(100 * time.Millisecond)
-				wantResponse("greedy", frameOK)
+				wantResponse("greedy", budget.Ordinary, frameOK)
 			})
 		})
 	}
