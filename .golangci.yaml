@@ -160,6 +160,7 @@ linters:
             - github.com/sidelock/sidelock/httpapi/convert$
             - github.com/sidelock/sidelock/httpapi/keys$
             - github.com/sidelock/sidelock/internal/alarm$
+            - github.com/sidelock/sidelock/internal/liveness$
             - github.com/sidelock/sidelock/lease$
             - github.com/sidelock/sidelock/raftnode$
             - github.com/sidelock/sidelock/raftnode/locks$
@@ -258,6 +259,7 @@ linters:
             - github.com/sidelock/sidelock/internal/alarm$
             - github.com/sidelock/sidelock/internal/bootstrap$
             - github.com/sidelock/sidelock/internal/discover$
+            - github.com/sidelock/sidelock/internal/liveness$
             - github.com/sidelock/sidelock/internal/peer$
             - github.com/sidelock/sidelock/internal/probe$
             - github.com/sidelock/sidelock/internal/store$
@@ -275,6 +277,7 @@ linters:
             - $gostd
             - github.com/sidelock/sidelock/internal/alarm$
             - github.com/sidelock/sidelock/internal/budget$
+            - github.com/sidelock/sidelock/internal/liveness$
             - github.com/sidelock/sidelock/internal/peer$
             - github.com/sidelock/sidelock/internal/store$
             - github.com/sidelock/sidelock/lease$
@@ -302,6 +305,7 @@ linters:
           allow:
             - $gostd
             - github.com/sidelock/sidelock/internal/alarm$
+            - github.com/sidelock/sidelock/internal/liveness$
             - github.com/sidelock/sidelock/internal/peer$
             - github.com/sidelock/sidelock/internal/probe$
             - github.com/sidelock/sidelock/internal/store$
@@ -314,6 +318,7 @@ linters:
           allow:
             - $gostd
             - github.com/sidelock/sidelock/internal/budget$
+            - github.com/sidelock/sidelock/internal/liveness$
             - github.com/sidelock/sidelock/internal/peer$
             - github.com/sidelock/sidelock/internal/rafttransport$
             - github.com/sidelock/sidelock/internal/store$
@@ -323,7 +328,10 @@ linters:
             - golang.org/x/sys/
         raftnode/internal/splitbrain:
           files: ["${config-path}/raftnode/internal/splitbrain/*.go"]
-          allow: [$gostd, github.com/sidelock/sidelock/internal/peer$]
+          allow:
+            - $gostd
+            - github.com/sidelock/sidelock/internal/liveness$
+            - github.com/sidelock/sidelock/internal/peer$
         # Every replica must compute the same state from the same log, so the state machine has no access to
         # I/O, randomness or concurrency.
         state-machine:
@@ -379,10 +387,12 @@ linters:
             - $gostd
             - github.com/sidelock/sidelock/internal/alarm$
             - github.com/sidelock/sidelock/internal/discover$
+            - github.com/sidelock/sidelock/internal/liveness$
         internal/rafttransport:
           files: ["${config-path}/internal/rafttransport/*.go"]
           allow:
             - $gostd
+            - github.com/sidelock/sidelock/internal/liveness$
             - github.com/sidelock/sidelock/internal/peer$
             - github.com/hashicorp/go-hclog$
             - github.com/hashicorp/raft$

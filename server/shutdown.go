@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sidelock/sidelock/internal/liveness"
 	"github.com/sidelock/sidelock/raftnode"
 	"github.com/sidelock/sidelock/server/config"
 )
@@ -18,8 +19,6 @@ const (
 	// drainLogDelay is how long a drain runs before it logs what it is waiting for. It is also the interval at which
 	// the drain checks for quorum loss.
 	drainLogDelay = 300 * time.Millisecond
-	// quorumLossTimeout is how long a quorum must have been unreachable before a drain gives up.
-	quorumLossTimeout = 5 * time.Second
 	// leaveTimeout is how long an ephemeral node waits at shutdown for a non-voter to replace it.
 	leaveTimeout = 15 * time.Second
 	// httpShutdownTimeout is how long shutdown waits for in-flight requests.
@@ -71,7 +70,7 @@ func drain(node *raftnode.Node, timeout time.Duration, log *slog.Logger) {
 	defer notice.Stop()
 	go func() {
 		defer cancel()
-		for sinceQuorumContact(node.BriefStatus().Members) < quorumLossTimeout {
+		for sinceQuorumContact(node.BriefStatus().Members) < liveness.DeadTimeout {
 			select {
 			case <-ctx.Done():
 				return

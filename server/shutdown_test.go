@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sidelock/sidelock/internal/liveness"
 	"github.com/sidelock/sidelock/raftnode"
 	"github.com/sidelock/sidelock/server/config"
 )
@@ -39,7 +40,7 @@ func TestSinceQuorumContact_VotersDown_CountsFromQuorumLoss(t *testing.T) {
 		"stopped in order now": {[]raftnode.Member{self, ended, ended}, true},
 		"one stopped in order": {[]raftnode.Member{self, self, ended}, false},
 	} {
-		if got := sinceQuorumContact(c.members); (got >= quorumLossTimeout) != c.gone {
+		if got := sinceQuorumContact(c.members); (got >= liveness.DeadTimeout) != c.gone {
 			t.Errorf("%s: silent for %s", name, got)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/httpapi/apierr"
 	"github.com/sidelock/sidelock/httpapi/convert"
+	"github.com/sidelock/sidelock/internal/liveness"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
 )
@@ -146,15 +147,11 @@ func (s *Service) TransferLeadership(ctx context.Context, call *Call, in *Transf
 	}, nil
 }
 
-// maxSuccessorNodeSilence is how recent the last contact with a successor's node must be. A node learns of that contact
-// from the Raft leader, with a delay of up to a second.
-const maxSuccessorNodeSilence = 3 * time.Second
-
 // reachableNodes returns the sorted names of the nodes that are known to be alive. It does not rely on their health,
 // because a proxy is never marked as unreachable. It only disappears from the list after a while.
 func reachableNodes(nodes []raftnode.Member) (names []string) {
 	for i := range nodes {
-		if m := &nodes[i]; m.ConnectedToLeader || m.LastContact >= 0 && m.LastContact <= maxSuccessorNodeSilence {
+		if m := &nodes[i]; m.ConnectedToLeader || m.LastContact >= 0 && m.LastContact <= liveness.DisconnectTimeout {
 			names = append(names, m.Name)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/internal/alarm"
+	"github.com/sidelock/sidelock/internal/liveness"
 )
 
 // This file detects data directories that were copied or rolled back, for example by restoring a disk snapshot. A
@@ -29,11 +30,6 @@ import (
 // Two cases go undetected. The first is a rollback that loses only changes that the peers have not yet learned of.
 // That window is short, because a node reports a new boot count immediately and a new index with its next ping. The
 // second is the rollback of a node that none of its peers remembers.
-
-// processLivenessTimeout is how long a peer's process counts as alive after it last sent data. Until then, a new
-// process with the same node ID is rejected as a duplicate. An open connection alone does not prove that the old
-// process is alive, because connections remain open after the remote machine loses power.
-const processLivenessTimeout = 2 * time.Second
 
 // idleTrackingConn is an accepted connection that records when data last arrived on it. It also identifies the remote
 // process, so that the Registry can tell whether that process is still alive.
@@ -107,13 +103,14 @@ func duplicateNodeMessage(h Hello) string {
 }
 
 // hasOtherLiveProcess reports whether a process of the node other than instance is alive, meaning that it is
-// connected or has recently sent data on any connection. Registry.mu must be held.
+// connected or has recently sent data on any connection. An open connection alone is not enough, because connections
+// remain open after the remote machine loses power. Registry.mu must be held.
 func (r *registryEntry) hasOtherLiveProcess(instance string) bool {
 	if r.IsConnected() {
 		return true
 	}
 	for c := range r.conns {
-		if c.instanceID != instance && c.idleTime() < processLivenessTimeout {
+		if c.instanceID != instance && c.idleTime() < liveness.UnreachableTimeout {
 			return true
 		}
 	}
@@ -296,15 +293,12 @@ func (m *Mux) verifyNodeNotCopied(h Hello, dialedAddr string) (RejectionCode, st
 		return CodeDuplicateNode, duplicateNodeMessage(h)
 	}
 	code, message := m.cfg.Registry.verifyIncarnation(h)
-	if code == CodeDuplicateNode && m.cfg.Registry.recordDuplicate(h.NodeID) < duplicateConfirmTimeout {
+	// While a dead process can still count as connected, a second process may just be a quick restart.
+	if code == CodeDuplicateNode && m.cfg.Registry.recordDuplicate(h.NodeID) < liveness.DisconnectTimeout {
 		return CodeUnavailable, fmt.Sprintf("the previous process of %s was alive a moment ago: try again", h.displayName())
 	}
 	return code, message
 }
-
-// duplicateConfirmTimeout is how long a dead process can count as alive: first on the Raft leader, and then on the nodes
-// that go by the leader's list. Until it has passed, a second process may just be a quick restart.
-const duplicateConfirmTimeout = 2 * pingLivenessTimeout
 
 // recordDuplicate records that a second process uses the given node ID. It returns the time since that first happened
 // to the node's current process.

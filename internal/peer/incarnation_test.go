@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/internal/alarm"
+	"github.com/sidelock/sidelock/internal/liveness"
 	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
@@ -65,7 +66,7 @@ func TestVerifyIncarnation_DuplicateLiveProcess_IsRejected(t *testing.T) {
 		if code, _ := direct.verifyIncarnation(second); code != CodeDuplicateNode {
 			t.Errorf("duplicate of a directly connected node: got %q, want CodeDuplicateNode", code)
 		}
-		time.Sleep(2 * processLivenessTimeout)
+		time.Sleep(2 * liveness.UnreachableTimeout)
 		if code, _ := direct.verifyIncarnation(second); code != "" {
 			t.Errorf("the second process was rejected with %q after the first one went silent", code)
 		}
@@ -93,7 +94,7 @@ func TestVerifyIncarnation_QuickRestart_IsRejectedOnlyBriefly(t *testing.T) {
 		if code, _ := reg.verifyIncarnation(restarted); code != CodeDuplicateNode {
 			t.Errorf("got code %q, want %q", code, CodeDuplicateNode)
 		}
-		time.Sleep(pingLivenessTimeout)
+		time.Sleep(liveness.ContactTTL)
 		if code, _ := reg.verifyIncarnation(restarted); code != "" {
 			t.Errorf("the restarted node is still rejected with %q", code)
 		}
@@ -149,7 +150,7 @@ func TestVerifyNodeNotCopied_OldProcessStaysAlive_ReportsDuplicateAfterTimeout(t
 			if code, _ := b.verifyNodeNotCopied(second, ""); code != want {
 				t.Errorf("got code %q, want %q", code, want)
 			}
-			time.Sleep(duplicateConfirmTimeout)
+			time.Sleep(liveness.DisconnectTimeout)
 		}
 	})
 }

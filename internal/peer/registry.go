@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/internal/alarm"
+	"github.com/sidelock/sidelock/internal/liveness"
 )
 
 const (
@@ -96,15 +97,11 @@ type LogPosition struct {
 	Replaying    bool   `json:"replaying,omitempty"` // the node is still applying its log after a restart
 }
 
-// pingLivenessTimeout is how long a node counts as alive after its last ping, or after the Raft leader last listed it
-// as connected. Nodes ping once a second and whenever their state changes.
-const pingLivenessTimeout = 1500 * time.Millisecond
-
 // IsConnected reports whether a process of the node is currently alive, that is, connected to this node or to the
 // Raft leader.
 func (s *NodeState) IsConnected() bool {
-	return s.ForwardConn.OpenConns > 0 && time.Since(s.ForwardConn.LastPing) < pingLivenessTimeout ||
-		time.Since(s.ListedByLeaderAt) < pingLivenessTimeout
+	return s.ForwardConn.OpenConns > 0 && time.Since(s.ForwardConn.LastPing) < liveness.ContactTTL ||
+		time.Since(s.ListedByLeaderAt) < liveness.ContactTTL
 }
 
 // disconnectedNodeRetention is how long the connection details of a disconnected node are retained.

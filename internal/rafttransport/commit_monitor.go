@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/sidelock/sidelock/internal/liveness"
 )
 
 const (
@@ -16,9 +18,6 @@ const (
 	// postStepDownQuietPeriod is how long a leader that failed to commit entries refrains from sending heartbeats and
 	// requesting votes. The other voters need this long to elect a new leader if their disks are slow.
 	postStepDownQuietPeriod = 10 * time.Second
-
-	// voterLivenessTimeout is how long a voter counts as alive after its last response to a heartbeat.
-	voterLivenessTimeout = 2 * time.Second
 )
 
 // commitStallMonitor makes a Raft leader step down if it cannot commit entries even though the other voters respond to
@@ -90,7 +89,7 @@ func (m *commitStallMonitor) recordHeartbeatResponse(id raft.ServerID, v RaftVie
 	defer m.mu.Unlock()
 	now := time.Now()
 	m.timingForPeerLocked(id).lastHeartbeatResponse = now
-	paused := now.Sub(m.lastHeartbeatResponse) > voterLivenessTimeout+m.rttAllowance
+	paused := now.Sub(m.lastHeartbeatResponse) > liveness.UnreachableTimeout+m.rttAllowance
 	m.lastHeartbeatResponse = now
 	if commit := v.CommitIndex(); paused || commit != m.commitIndex || commit == v.LastIndex() {
 		m.commitIndex = commit
@@ -100,7 +99,7 @@ func (m *commitStallMonitor) recordHeartbeatResponse(id raft.ServerID, v RaftVie
 	voters := v.Voters()
 	alive := 0
 	for _, voter := range voters {
-		if p := m.peers[voter]; p != nil && now.Sub(p.lastHeartbeatResponse) <= voterLivenessTimeout+m.rttAllowance {
+		if p := m.peers[voter]; p != nil && now.Sub(p.lastHeartbeatResponse) <= liveness.UnreachableTimeout+m.rttAllowance {
 			alive++
 			if p.entriesArrivalDeadline.After(m.stalledSince) {
 				m.stalledSince = p.entriesArrivalDeadline

@@ -4,15 +4,12 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sidelock/sidelock/internal/liveness"
 	"github.com/sidelock/sidelock/internal/peer"
 )
 
-const (
-	// lateProxyThreshold is how long a proxy must have been silent to be listed individually in a LivenessReport.
-	lateProxyThreshold = time.Second
-	// maxListedProxies is the maximum number of proxies that a LivenessReport lists individually.
-	maxListedProxies = 8
-)
+// maxListedProxies is the maximum number of proxies that a LivenessReport lists individually.
+const maxListedProxies = 8
 
 // LivenessReport tells a node when the leader last heard from the others. Its size does not depend on the number of
 // proxies: it lists the members and a few exceptional proxies, and gives one bound for all other proxies in the view.
@@ -57,7 +54,7 @@ func (t *Table) SurveyProxies(v *ClusterView) ProxySurvey {
 		connected := r.IsConnected()
 		contact := r.ForwardConn.LastPing
 		if exceptions < maxListedProxies &&
-			(!connected || now.Sub(contact) > lateProxyThreshold || r.Incarnation.InstanceID != s.Incarnation.InstanceID) {
+			(!connected || now.Sub(contact) > liveness.MaxPingInterval || r.Incarnation.InstanceID != s.Incarnation.InstanceID) {
 			survey.listed = append(survey.listed, s)
 			exceptions = exceptions + 1
 			continue

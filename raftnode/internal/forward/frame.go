@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/internal/budget"
+	"github.com/sidelock/sidelock/internal/liveness"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
 
@@ -311,15 +312,12 @@ func toJSON(v any) []byte {
 	return b
 }
 
-// idleTimeout is how long a connection may receive no data before it is closed.
-const idleTimeout = 3 * time.Second
-
-// idleTimeoutConn is a connection whose reads fail if no data arrives for [idleTimeout]. Each read gets a new
-// deadline, so a busy connection never times out.
+// idleTimeoutConn is a connection whose reads fail if no data arrives for [liveness.DisconnectTimeout].
+// Each read gets a new deadline, so a busy connection never times out.
 type idleTimeoutConn struct{ net.Conn }
 
 func (c idleTimeoutConn) Read(b []byte) (int, error) {
-	if err := c.SetReadDeadline(time.Now().Add(idleTimeout)); err != nil {
+	if err := c.SetReadDeadline(time.Now().Add(liveness.DisconnectTimeout)); err != nil {
 		return 0, err
 	}
 	return c.Conn.Read(b)

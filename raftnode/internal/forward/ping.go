@@ -8,7 +8,9 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
 	"github.com/sidelock/sidelock/internal/alarm"
+	"github.com/sidelock/sidelock/internal/liveness"
 	"github.com/sidelock/sidelock/internal/peer"
 	"github.com/sidelock/sidelock/raftnode/internal/clusterview"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
@@ -17,9 +19,8 @@ import (
 const (
 	// PingInterval is how often a node sends its state to the leader.
 	PingInterval = 250 * time.Millisecond
-	// IdlePingInterval replaces PingInterval on a member whose state is unchanged. It must stay below 1.5 seconds,
-	// because every release expects a ping within that time.
-	IdlePingInterval = time.Second
+	// IdlePingInterval replaces PingInterval on a member whose state is unchanged.
+	IdlePingInterval = liveness.MaxPingInterval
 )
 
 // ping is the state that a node sends to the leader once per PingInterval.
@@ -282,10 +283,10 @@ type fullViewTransfer struct {
 // none. The delta contains the whole view if this leader does not know that version.
 //
 // The whole view is large, and on a slow link the node sends more pings before the view arrives. These pings are
-// treated as if it had arrived, but only for idleTimeout, in case the node has discarded it.
+// treated as if it had arrived, but only for liveness.DisconnectTimeout, in case the node has discarded it.
 func (c *serverConn) viewDeltaFor(version uint64, v *clusterview.ClusterView) []byte {
 	effective := version
-	if version == c.fullView.replacedVersion && time.Since(c.fullView.sentAt) < idleTimeout {
+	if version == c.fullView.replacedVersion && time.Since(c.fullView.sentAt) < liveness.DisconnectTimeout {
 		effective = c.fullView.version
 	}
 	if effective == v.Version {

@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sidelock/sidelock/internal/liveness"
 	"github.com/sidelock/sidelock/internal/peer"
 	"github.com/sidelock/sidelock/raftnode/internal/clusterview"
 )
@@ -37,7 +38,7 @@ func TestViewDeltaFor_FullCluster_SendsWholeViewOnlyToResync(t *testing.T) {
 		expect("one node behind", old.Version, 1, 400)
 		expect("unknown view", unknown, whole, 2*whole)
 		expect("whole view still in transit", unknown, 0, 0)
-		time.Sleep(idleTimeout)
+		time.Sleep(liveness.DisconnectTimeout)
 		expect("whole view was discarded", unknown, whole, 2*whole)
 	})
 }

@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sidelock/sidelock/internal/liveness"
 	"github.com/sidelock/sidelock/internal/peer"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/internal/clusterview"
@@ -86,7 +87,7 @@ func TestServer_IdleConnection_IsClosed(t *testing.T) {
 		frame := binary.BigEndian.AppendUint32(nil, 9) // the size of what follows
 		frame = append(binary.BigEndian.AppendUint64(frame, 7), frameUnwatch)
 		next := frame[:5]
-		for start := time.Now(); time.Since(start) < 3*idleTimeout; time.Sleep(idleTimeout / 4) {
+		for start := time.Now(); time.Since(start) < 3*liveness.DisconnectTimeout; time.Sleep(liveness.DisconnectTimeout / 4) {
 			if _, err := local.Write(next); err != nil {
 				t.Fatalf("closed after %v: %v", time.Since(start), err)
 			}
@@ -94,7 +95,7 @@ func TestServer_IdleConnection_IsClosed(t *testing.T) {
 		}
 		quiet := time.Now()
 		<-done
-		if took := time.Since(quiet); took > idleTimeout {
+		if took := time.Since(quiet); took > liveness.DisconnectTimeout {
 			t.Errorf("an idle connection is closed after %v", took)
 		}
 	})

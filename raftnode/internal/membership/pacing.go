@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/internal/bootstrap"
+	"github.com/sidelock/sidelock/internal/liveness"
 	"github.com/sidelock/sidelock/internal/probe"
 	"github.com/sidelock/sidelock/raftnode/internal/clusterview"
 )
@@ -28,8 +29,6 @@ const (
 	maxUnknownJoinProbes = 8
 	// maxViewlessSearchDelay limits the backoff of a proxy that does not know the size of its cluster.
 	maxViewlessSearchDelay = time.Second
-	// bootstrapContactTTL is how long a new node relies on one member to name the leader.
-	bootstrapContactTTL = 5 * time.Second
 )
 
 // awaitSearchTurn delays the next probe round of a proxy that is searching for a leader, and counts the rounds of the
@@ -152,7 +151,7 @@ type bootstrapContact struct {
 }
 
 func (c *bootstrapContact) isRecent() bool {
-	return c != nil && time.Since(c.respondedAt) < bootstrapContactTTL
+	return c != nil && time.Since(c.respondedAt) < liveness.DeadTimeout
 }
 
 // recordBootstrapContact remembers a node that knows the leader or, failing that, an initial voter.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
 	"github.com/sidelock/sidelock/internal/alarm"
 	"github.com/sidelock/sidelock/internal/bootstrap"
 	"github.com/sidelock/sidelock/internal/peer"
@@ -48,7 +49,6 @@ const (
 	reconcileInterval   = 500 * time.Millisecond
 	configChangeTimeout = 5 * time.Second  // how long to wait for a configuration change to commit
 	limitReachedTTL     = 3 * time.Second  // how long the cluster is reported as full after it last was
-	deadVoterTimeout    = 5 * time.Second  // a voter that is unreachable this long is replaced
 	DeadNonVoterTimeout = 15 * time.Minute // a non-voter that is unreachable this long is removed
 )
 
@@ -226,7 +226,7 @@ func (r *reconciler) autopilotConfig() autopilot.Config {
 	return autopilot.Config{
 		Voters:                 r.Self.Meta.MaxVoters,
 		NonVoters:              r.Self.Meta.NonVoters,
-		DeadVoterTimeout:       max(deadVoterTimeout, 3*r.Timing.ElectionTimeout),
+		DeadVoterTimeout:       r.Timing.DeadTimeout(),
 		StuckVoterTimeout:      5 * r.maxLag(),
 		DeadNonVoterTimeout:    DeadNonVoterTimeout,
 		EphemeralRemoveTimeout: splitbrain.EphemeralMemberTimeout,

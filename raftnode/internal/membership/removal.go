@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/sidelock/sidelock/internal/liveness"
 	"github.com/sidelock/sidelock/raftnode/internal/forward"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
@@ -49,7 +51,6 @@ func Poll(ctx context.Context, done func() bool) error {
 
 const (
 	pollInterval           = 20 * time.Millisecond
-	leaderlessLeaveTimeout = 2 * time.Second  // a non-voter leaves after this long without a leader
 	proxyReconnectTimeout  = time.Second      // how long the last voter waits for a disconnected proxy
 	memberReconnectTimeout = 10 * time.Second // the same for a member, which has all the data and may be restarting
 	removeMemberTimeout    = 10 * time.Second // timeout for removing a member at an administrator's request
@@ -62,7 +63,7 @@ const (
 // leader knows that it is leaving, because the leader might otherwise add it as a non-voter.
 //
 // Two kinds of member cannot wait for their removal. A non-voter that has no leader exits after
-// leaderlessLeaveTimeout. The last voter dissolves the cluster and exits once no other node needs it.
+// liveness.UnreachableTimeout. The last voter dissolves the cluster and exits once no other node needs it.
 func (m *Manager) canExitAfterLeave(start time.Time) bool {
 	respondedAt, sentAt := m.Peers.LastPong()
 	inst := m.Replica.Instance()
@@ -71,7 +72,7 @@ func (m *Manager) canExitAfterLeave(start time.Time) bool {
 		return !isRestarting && (m.Forwarder.IsLeaderless() || sentAt.After(start))
 	}
 	if !inst.CountsTowardQuorum() && m.Forwarder.IsLeaderless() {
-		return time.Since(respondedAt) > leaderlessLeaveTimeout // the next leader will remove this non-voter
+		return time.Since(respondedAt) > liveness.UnreachableTimeout // the next leader will remove this non-voter
 	}
 	c, index := inst.Configuration()
 	return index <= inst.CommitIndex() && replica.CountVoters(c) == 1 && m.Replica.IsRaftLeader() &&

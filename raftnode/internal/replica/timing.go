@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/sidelock/sidelock/internal/liveness"
 )
 
 const (
@@ -37,6 +39,14 @@ var (
 	WANTiming  = Timing{"wan", 2 * time.Second, 2 * time.Second, 2 * time.Second, 2 * time.Second, 5 * time.Second,
 		4 * maxRoundTrip} // a probe takes four round trips
 )
+
+// UnreachableTimeout returns how long a node may be silent before it is reported as unreachable.
+func (t Timing) UnreachableTimeout() time.Duration {
+	return max(liveness.UnreachableTimeout, 3*t.HeartbeatTimeout)
+}
+
+// DeadTimeout returns how long a voter may be silent before it is replaced.
+func (t Timing) DeadTimeout() time.Duration { return max(liveness.DeadTimeout, 3*t.ElectionTimeout) }
 
 // leaderSilenceTimeout returns how long a follower waits for the leader before it probes it. It is well above the
 // interval between heartbeats, so a healthy leader is not probed.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sidelock/sidelock/internal/liveness"
 	"github.com/sidelock/sidelock/internal/peer"
 )
 
@@ -71,11 +72,10 @@ const (
 	// tenureMargin is the error that a comparison of two tenures tolerates, for example from different clock rates.
 	tenureMargin = 500 * time.Millisecond
 
-	leaderContactTTL = 1500 * time.Millisecond // how long a response proves that the leader is alive
 	// uptimeEpochAnnounceDelay is how long a node waits before it advertises a new epoch. During the delay, nodes that
 	// are still in the previous epoch notice that their Raft leader is gone and stop advertising that epoch. Otherwise
 	// one cluster could look like two clusters that each have a leader.
-	uptimeEpochAnnounceDelay = 2 * leaderContactTTL
+	uptimeEpochAnnounceDelay = 2 * liveness.ContactTTL
 	// how long a leaderless node advertises its epoch
 	leaderlessUptimeEpochTTL = uptimeEpochAnnounceDelay + CloneConfirmDelay - time.Second
 )
@@ -89,7 +89,7 @@ func AdvertisedUptimeEpoch(epoch peer.UptimeEpoch, age, sinceLeaderContact time.
 	if age < uptimeEpochAnnounceDelay || sinceLeaderContact > leaderlessUptimeEpochTTL {
 		return peer.UptimeEpoch{}
 	}
-	epoch.HasLeader = sinceLeaderContact < leaderContactTTL
+	epoch.HasLeader = sinceLeaderContact < liveness.ContactTTL
 	return epoch
 }
 
