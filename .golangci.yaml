@@ -319,6 +319,7 @@ linters:
             - $gostd
             - github.com/sidelock/sidelock/internal/budget$
             - github.com/sidelock/sidelock/internal/liveness$
+            - github.com/sidelock/sidelock/internal/loglimit$
             - github.com/sidelock/sidelock/internal/peer$
             - github.com/sidelock/sidelock/internal/rafttransport$
             - github.com/sidelock/sidelock/internal/store$
@@ -367,7 +368,10 @@ linters:
           allow: [$gostd, github.com/hashicorp/raft$]
         internal/bootstrap:
           files: ["${config-path}/internal/bootstrap/*.go"]
-          allow: [$gostd, github.com/sidelock/sidelock/internal/peer$]
+          allow:
+            - $gostd
+            - github.com/sidelock/sidelock/internal/loglimit$
+            - github.com/sidelock/sidelock/internal/peer$
         internal/probe:
           files: ["${config-path}/internal/probe/*.go"]
           allow:
@@ -388,6 +392,7 @@ linters:
             - github.com/sidelock/sidelock/internal/alarm$
             - github.com/sidelock/sidelock/internal/discover$
             - github.com/sidelock/sidelock/internal/liveness$
+            - github.com/sidelock/sidelock/internal/loglimit$
         internal/rafttransport:
           files: ["${config-path}/internal/rafttransport/*.go"]
           allow:

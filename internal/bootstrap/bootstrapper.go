@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sidelock/sidelock/internal/loglimit"
 	"github.com/sidelock/sidelock/internal/peer"
 )
 
@@ -76,14 +77,14 @@ type Config struct {
 // A Bootstrapper runs the bootstrap protocol for one node. Only one goroutine may call Run. All other methods are
 // safe for concurrent use.
 type Bootstrapper struct {
-	cfg    Config
-	store  Store
-	prober Prober
+	cfg            Config
+	store          Store
+	prober         Prober
+	waitLogLimiter *loglimit.Limiter
 
-	lastLoggedReason string    // last wait reason logged; used only by Run
-	lastLoggedAt     time.Time // used only by Run
-	pacerOverdue     bool      // the last wait for the pacer timed out; used only by Run
-	probedLargeUnion bool      // the last round covered more than SmallUnionSize addresses; used only by Run
+	lastLoggedReason string // last wait reason logged; used only by Run
+	pacerOverdue     bool   // the last wait for the pacer timed out; used only by Run
+	probedLargeUnion bool   // the last round covered more than SmallUnionSize addresses; used only by Run
 
 	mu            sync.Mutex
 	status        Status                   // without the address lists and members, which are filled in on demand
@@ -122,12 +123,12 @@ func New(cfg Config, store Store, prober Prober) (*Bootstrapper, error) {
 					peer.QuorumCheckAdvice, formatPromise(*promise), cfg.ID)
 	}
 	b := &Bootstrapper{
-		cfg:          cfg,
-		store:        store,
-		prober:       prober,
-		lastLoggedAt: time.Now(), // waiting is expected in the first rounds
-		addrs:        addressSet{expiry: map[string][numSources]time.Time{}},
-		endpoints:    map[string]peer.Endpoint{cfg.ID: {Name: cfg.Name, Address: cfg.Address}},
+		cfg:            cfg,
+		store:          store,
+		prober:         prober,
+		waitLogLimiter: loglimit.New(1, WaitReasonLogInterval),
+		addrs:          addressSet{expiry: map[string][numSources]time.Time{}},
+		endpoints:      map[string]peer.Endpoint{cfg.ID: {Name: cfg.Name, Address: cfg.Address}},
 		status: Status{
 			ProtocolVersion: ProtocolVersion,
 			ID:              cfg.ID,
@@ -141,6 +142,7 @@ func New(cfg Config, store Store, prober Prober) (*Bootstrapper, error) {
 			Phase:           PhaseFresh,
 		},
 	}
+	b.waitLogLimiter.Allow(waitLogMessage) // skip the first interval, in which waiting is expected
 	b.pacing.pacer = b.status
 	b.addrs.addUntil(cfg.Address, sourceDirectContact, neverExpires)
 	if promise != nil {
@@ -395,15 +397,18 @@ func (b *Bootstrapper) runDiscovery(ctx context.Context) {
 	}
 }
 
+const waitLogMessage = "waiting to bootstrap or join a cluster"
+
 // logWaitReason logs why the node is still waiting for a cluster, if the reason has changed. It logs at most once per
 // WaitReasonLogInterval, because the text of a network error may differ on every attempt.
 func (b *Bootstrapper) logWaitReason(reason string) {
-	if reason == b.lastLoggedReason || time.Since(b.lastLoggedAt) < WaitReasonLogInterval {
+	if reason == b.lastLoggedReason {
 		return
 	}
-	b.lastLoggedReason = reason
-	b.lastLoggedAt = time.Now()
-	b.cfg.Logger.Info("waiting to bootstrap or join a cluster", "reason", reason)
+	if allowed, _ := b.waitLogLimiter.Allow(waitLogMessage); allowed {
+		b.lastLoggedReason = reason
+		b.cfg.Logger.Info(waitLogMessage, "reason", reason)
+	}
 }
 
 func sleep(ctx context.Context, d time.Duration) {

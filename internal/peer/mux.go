@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/internal/alarm"
+	"github.com/sidelock/sidelock/internal/loglimit"
 )
 
 const (
@@ -73,6 +74,8 @@ type Mux struct {
 	ln  net.Listener
 	wg  sync.WaitGroup // the accept loop and every connection's goroutine
 
+	rejectionLogLimiter *loglimit.Limiter // by peer and code
+
 	mu                sync.Mutex
 	handlers          map[ConnKind]func(net.Conn, Hello)
 	conns             map[net.Conn]net.Conn // raw connection to secured connection; nil before the handshake
@@ -80,7 +83,6 @@ type Mux struct {
 	pendingHelloCount int                   // accepted connections that have not completed their hello
 	closed            bool
 	done              chan struct{}
-	rejectionLoggedAt map[string]time.Time  // when a rejection was last logged, by peer and code
 	dialStatuses      map[string]DialStatus // by address
 }
 
@@ -101,13 +103,13 @@ func Listen(cfg Config) (*Mux, error) {
 		return nil, err
 	}
 	m := &Mux{
-		cfg:               cfg,
-		ln:                ln,
-		handlers:          make(map[ConnKind]func(net.Conn, Hello)),
-		conns:             make(map[net.Conn]net.Conn),
-		done:              make(chan struct{}),
-		rejectionLoggedAt: make(map[string]time.Time),
-		dialStatuses:      make(map[string]DialStatus),
+		cfg:                 cfg,
+		ln:                  ln,
+		handlers:            make(map[ConnKind]func(net.Conn, Hello)),
+		conns:               make(map[net.Conn]net.Conn),
+		done:                make(chan struct{}),
+		rejectionLogLimiter: loglimit.New(1, rejectionLogInterval),
+		dialStatuses:        make(map[string]DialStatus),
 	}
 	m.handlers[KindReverse] = m.handleReverseConn
 	cfg.Security.OnChange(m.revalidateConns)
@@ -352,18 +354,8 @@ func isDisconnectError(err error) bool {
 // rejectionLogInterval. If not, it records the rejection. A rejected node retries indefinitely, and would flood the log
 // without this check.
 func (m *Mux) isRepeatedRejection(peer string, code RejectionCode) bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	key := peer + " " + string(code)
-	now := time.Now()
-	if last, ok := m.rejectionLoggedAt[key]; ok && now.Sub(last) < rejectionLogInterval {
-		return true
-	}
-	if len(m.rejectionLoggedAt) >= MaxRegistrySize {
-		clear(m.rejectionLoggedAt)
-	}
-	m.rejectionLoggedAt[key] = now
-	return false
+	allowed, _ := m.rejectionLogLimiter.Allow(peer + " " + string(code))
+	return !allowed
 }
 
 // recordEndpoint records the address and configuration of a node of this cluster.

@@ -9,10 +9,10 @@ import (
 	"log/slog"
 	"regexp"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/sidelock/sidelock/internal/alarm"
+	"github.com/sidelock/sidelock/internal/loglimit"
 	"github.com/sidelock/sidelock/server/config"
 )
 
@@ -67,41 +67,28 @@ func normalizeLogAttr(_ []string, a slog.Attr) slog.Attr {
 
 // Rate limits for repeated warnings and errors. A retry loop may fail many times per second.
 const (
-	maxLogRepeats    = 10 // lines per key in each logRepeatWindow
-	logRepeatWindow  = time.Minute
-	maxLogRepeatKeys = 1000 // distinct keys tracked
+	maxLogRepeats   = 10 // lines per key in each logRepeatWindow
+	logRepeatWindow = time.Minute
 )
 
 // rateLimitedLogHandler logs at most maxLogRepeats identical warnings or errors per logRepeatWindow. When the message
 // is next logged, the line includes the number of suppressed repeats.
 type rateLimitedLogHandler struct {
 	slog.Handler
-	counter        *logRepeatCounter
+	limiter        *loglimit.Limiter
 	callerIdentity string // from the attributes given to With; see callerIdentityFromAttrs
 }
 
-// logRepeatCounter counts log lines by key. It is safe for concurrent use.
-type logRepeatCounter struct {
-	mu      sync.Mutex
-	windows map[string]*logRateWindow
-}
-
-// logRateWindow counts the records with one key during the current logRepeatWindow.
-type logRateWindow struct {
-	start             time.Time
-	lines, suppressed int
-}
-
 func newRateLimitedLogHandler(h slog.Handler) slog.Handler {
-	return rateLimitedLogHandler{Handler: h, counter: &logRepeatCounter{windows: map[string]*logRateWindow{}}}
+	return rateLimitedLogHandler{Handler: h, limiter: loglimit.New(maxLogRepeats, logRepeatWindow)}
 }
 
 func (h rateLimitedLogHandler) Handle(ctx context.Context, r slog.Record) error {
 	if r.Level < slog.LevelWarn {
 		return h.Handler.Handle(ctx, r)
 	}
-	pass, suppressed := h.counter.allow(logDedupKey(r)+h.callerIdentity, r.Time)
-	if !pass {
+	allowed, suppressed := h.limiter.Allow(logDedupKey(r) + h.callerIdentity)
+	if !allowed {
 		return nil
 	}
 	if suppressed > 0 {
@@ -141,32 +128,10 @@ func callerIdentityFromAttrs(attrs ...slog.Attr) (text string) {
 
 var digitsPattern = regexp.MustCompile("[0-9]+")
 
-// allow records an occurrence of key and reports whether the line should be logged. For the first line of a new
-// window, it also returns how many lines with that key were suppressed in the previous window.
-func (l *logRepeatCounter) allow(key string, now time.Time) (pass bool, suppressed int) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	w := l.windows[key]
-	if w == nil || now.Sub(w.start) >= logRepeatWindow {
-		if w != nil {
-			suppressed = w.suppressed
-		} else if len(l.windows) >= maxLogRepeatKeys {
-			clear(l.windows)
-		}
-		l.windows[key] = &logRateWindow{start: now, lines: 1}
-		return true, suppressed
-	}
-	if w.lines++; w.lines > maxLogRepeats {
-		w.suppressed++
-		return false, 0
-	}
-	return true, 0
-}
-
 func (h rateLimitedLogHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return rateLimitedLogHandler{h.Handler.WithAttrs(attrs), h.counter, h.callerIdentity + callerIdentityFromAttrs(attrs...)}
+	return rateLimitedLogHandler{h.Handler.WithAttrs(attrs), h.limiter, h.callerIdentity + callerIdentityFromAttrs(attrs...)}
 }
 
 func (h rateLimitedLogHandler) WithGroup(name string) slog.Handler {
-	return rateLimitedLogHandler{h.Handler.WithGroup(name), h.counter, h.callerIdentity}
+	return rateLimitedLogHandler{h.Handler.WithGroup(name), h.limiter, h.callerIdentity}
 }

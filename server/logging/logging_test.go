@@ -44,16 +44,6 @@ func TestLog_NoisyCaller_DoesNotHideOthers(t *testing.T) {
 	}
 }
 
-func TestLog_ManyDistinctMessages_BoundsMemory(t *testing.T) {
-	l := logRepeatCounter{windows: map[string]*logRateWindow{}}
-	for i := range 3 * maxLogRepeatKeys {
-		l.allow(strings.Repeat("m", i), time.Time{})
-	}
-	if len(l.windows) > maxLogRepeatKeys {
-		t.Errorf("%d messages are remembered", len(l.windows))
-	}
-}
-
 func TestLog_JoinedErrors_AreOneLine(t *testing.T) {
 	for _, format := range []string{FormatText, FormatJSON} {
 		var out bytes.Buffer

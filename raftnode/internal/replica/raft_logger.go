@@ -4,27 +4,26 @@ import (
 	"context"
 	"log/slog"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"github.com/sidelock/sidelock/internal/loglimit"
 )
 
 // raftLogger forwards hashicorp/raft's log messages to slog, lowering the severity of each by one level. raft logs
 // errors for conditions that are routine for sidelock, such as an unreachable peer.
 type raftLogger struct {
-	logger *slog.Logger
-	// lastLogged maps each message to the time at which it was last logged. It is used for rate limiting, because
-	// raft repeats a message on every heartbeat to an unreachable peer.
-	lastLogged sync.Map
+	logger  *slog.Logger
+	limiter *loglimit.Limiter // raft repeats a message on every heartbeat to an unreachable peer
 }
 
 const logRepeatInterval = 10 * time.Second
 
 func newRaftLogger(to *slog.Logger) hclog.Logger {
 	l := hclog.NewInterceptLogger(&hclog.LoggerOptions{Level: hclog.Off})
-	l.RegisterSink(&raftLogger{logger: to.With("component", "raft")})
+	l.RegisterSink(&raftLogger{logger: to.With("component", "raft"), limiter: loglimit.New(1, logRepeatInterval)})
 	return l
 }
 
@@ -47,11 +46,10 @@ func (l *raftLogger) Accept(_ string, level hclog.Level, msg string, args ...any
 	if !ok {
 		return
 	}
-	if now := time.Now(); to > slog.LevelDebug {
-		if at, logged := l.lastLogged.Load(msg); logged && now.Sub(at.(time.Time)) < logRepeatInterval {
+	if to > slog.LevelDebug {
+		if allowed, _ := l.limiter.Allow(msg); !allowed {
 			return
 		}
-		l.lastLogged.Store(msg, now)
 	}
 	l.logger.Log(context.Background(), to, msg, args...)
 }
