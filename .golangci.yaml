@@ -72,6 +72,7 @@ linters:
             - github.com/spf13/cobra$
             - github.com/spf13/pflag$
             - go.yaml.in/yaml/v3$
+            - golang.org/x/sync/errgroup$
             - golang.org/x/sys/
         cli/internal:
           files: ["${config-path}/cli/internal/**"]
@@ -137,6 +138,7 @@ linters:
             - github.com/sidelock/sidelock/lease$
             - github.com/sidelock/sidelock/raftnode$
             - github.com/sidelock/sidelock/raftnode/locks$
+            - golang.org/x/sync/errgroup$
         httpapi/bind:
           files: ["${config-path}/httpapi/bind/*.go"]
           allow:
@@ -271,6 +273,7 @@ linters:
             - github.com/sidelock/sidelock/raftnode/internal/replica$
             - github.com/sidelock/sidelock/raftnode/internal/splitbrain$
             - github.com/hashicorp/raft$
+            - golang.org/x/sync/errgroup$
         raftnode/internal/forward:
           files: ["${config-path}/raftnode/internal/forward/*.go"]
           allow:
@@ -372,6 +375,7 @@ linters:
             - $gostd
             - github.com/sidelock/sidelock/internal/loglimit$
             - github.com/sidelock/sidelock/internal/peer$
+            - golang.org/x/sync/errgroup$
         internal/probe:
           files: ["${config-path}/internal/probe/*.go"]
           allow:
@@ -449,6 +453,7 @@ linters:
             - github.com/sidelock/sidelock/test/
             - github.com/santhosh-tekuri/jsonschema/v6$
             - go.yaml.in/yaml/v3$
+            - golang.org/x/sync/errgroup$
             - golang.org/x/sys/
         # A package without a rule above may import only the standard library. When you add a rule, exclude its files
         # here.

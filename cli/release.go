@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"sync"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/client"
 	"github.com/sidelock/sidelock/client/admin"
@@ -185,19 +187,15 @@ const maxConcurrentReleases = 32
 // ErrOutcomeUnknown.
 func (r *releaseCommand) releaseAll(ctx context.Context, cl *admin.Admin, grants []namedGrant) (released int,
 	longest api.Milliseconds, others []api.RevokedGrant, failed error) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
 	var (
 		mu      sync.Mutex
 		unknown error
-		wg      sync.WaitGroup
-		slots   = make(chan struct{}, maxConcurrentReleases)
 	)
+	group, groupCtx := errgroup.WithContext(ctx)
+	group.SetLimit(maxConcurrentReleases)
 	for _, g := range grants {
-		slots <- struct{}{}
-		wg.Go(func() {
-			defer func() { <-slots }()
-			resp, err := cl.ForceRelease(ctx, client.Kind(r.Kind), g.name, g.Token, r.Message, r.Immediate)
+		group.Go(func() error {
+			resp, err := cl.ForceRelease(groupCtx, client.Kind(r.Kind), g.name, g.Token, r.Message, r.Immediate)
 			mu.Lock()
 			defer mu.Unlock()
 			switch {
@@ -206,12 +204,13 @@ func (r *releaseCommand) releaseAll(ctx context.Context, cl *admin.Admin, grants
 				longest = max(longest, resp.FreeIn)
 				others = append(others, resp.AlsoRevoked...)
 			case !errors.Is(err, client.ErrStaleToken):
-				cancel(err) // the first error wins
+				return err
 			case errors.Is(err, client.ErrOutcomeUnknown):
 				unknown = err
 			}
+			return nil
 		})
 	}
-	wg.Wait()
-	return released, longest, others, cmp.Or(context.Cause(ctx), unknown)
+	failed = group.Wait()
+	return released, longest, others, cmp.Or(context.Cause(ctx), failed, unknown)
 }

@@ -15,6 +15,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/httpapi/admission"
 	"github.com/sidelock/sidelock/httpapi/convert"
@@ -372,22 +374,20 @@ func (p *pipeline) closeAllHolds(reason service.CloseReason) {
 // closeHolds closes the given holds with bounded concurrency.
 func (p *pipeline) closeHolds(holds []*request, reason service.CloseReason) {
 	start := time.Now()
-	slots := make(chan struct{}, maxConcurrentHoldCloses)
-	var wg sync.WaitGroup
+	var group errgroup.Group
+	group.SetLimit(maxConcurrentHoldCloses)
 	for _, pr := range holds {
-		slots <- struct{}{}
-		if opts := pr.hold.CloseOptions(reason); !opts.Release && time.Since(start) > closeHoldsTimeout {
-			opts.NoWait = true
-			pr.hold.Close(opts)
-			<-slots
-			continue
-		}
-		wg.Go(func() {
-			pr.hold.CloseAndAudit(reason)
-			<-slots
+		group.Go(func() error {
+			if opts := pr.hold.CloseOptions(reason); !opts.Release && time.Since(start) > closeHoldsTimeout {
+				opts.NoWait = true
+				pr.hold.Close(opts)
+			} else {
+				pr.hold.CloseAndAudit(reason)
+			}
+			return nil
 		})
 	}
-	wg.Wait()
+	group.Wait()
 }
 
 // drainRequests waits for all remaining requests to complete, and closes any holds that they create.

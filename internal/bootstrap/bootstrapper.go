@@ -13,6 +13,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/sidelock/sidelock/internal/loglimit"
 	"github.com/sidelock/sidelock/internal/peer"
 )
@@ -481,16 +483,15 @@ type probeResult struct {
 func (b *Bootstrapper) probeAll(ctx context.Context, self Status) map[string]probeResult {
 	addrs := slices.DeleteFunc(slices.Clone(self.AddressUnion), func(a string) bool { return a == self.Address })
 	results := make([]probeResult, len(addrs))
-	slots := make(chan struct{}, max(minProbeConcurrency, 1+len(addrs)/maxTimeoutsPerRound))
-	var wg sync.WaitGroup
+	var group errgroup.Group
+	group.SetLimit(max(minProbeConcurrency, 1+len(addrs)/maxTimeoutsPerRound))
 	for i, addr := range addrs {
-		slots <- struct{}{}
-		wg.Go(func() {
-			defer func() { <-slots }()
+		group.Go(func() error {
 			results[i] = b.probeWithRetry(ctx, addr, self)
+			return nil
 		})
 	}
-	wg.Wait()
+	group.Wait()
 	probes := make(map[string]probeResult, len(addrs))
 	for i, addr := range addrs {
 		probes[addr] = results[i]

@@ -5,10 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
+	"golang.org/x/sync/errgroup"
+
 	"github.com/sidelock/sidelock/internal/bootstrap"
 	"github.com/sidelock/sidelock/internal/peer"
 	"github.com/sidelock/sidelock/internal/probe"
@@ -138,20 +139,19 @@ func (d *discovery) probeAddr(ctx context.Context, addr string, status bootstrap
 // responses as they arrive and closes the channel once every probe has finished or been canceled by ctx.
 func (d *discovery) probeAll(ctx context.Context, addresses []string) <-chan probe.Result {
 	status := d.bootstrapper.Status()
-	slices.Sort(addresses)
+	addresses = slices.Sorted(slices.Values(addresses)) // a copy, because it is read after probeAll returns
 	addresses = slices.DeleteFunc(slices.Compact(addresses), func(a string) bool { return a == "" || a == status.Address })
 	responses := make(chan probe.Result, len(addresses))
-	sem := make(chan struct{}, maxConcurrentProbes)
-	var wg sync.WaitGroup
-	for _, addr := range addresses {
-		wg.Go(func() {
-			sem <- struct{}{}
-			defer func() { <-sem }()
-			responses <- d.probeAddr(ctx, addr, status)
-		})
-	}
 	go func() {
-		wg.Wait()
+		var group errgroup.Group
+		group.SetLimit(maxConcurrentProbes)
+		for _, addr := range addresses {
+			group.Go(func() error {
+				responses <- d.probeAddr(ctx, addr, status)
+				return nil
+			})
+		}
+		group.Wait()
 		close(responses)
 	}()
 	return responses

@@ -4,9 +4,10 @@ import (
 	"fmt"
 	"os"
 	"strconv"
-	"sync"
 	"testing"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/sidelock/sidelock/test/support/testenv"
 )
@@ -85,16 +86,15 @@ const maxParallelSubtests = 4
 // idle.
 func RunConcurrentSubtests[T any](t *testing.T, tests []T, name func(T) string, run func(*testing.T, T)) {
 	t.Helper()
-	var wg sync.WaitGroup
-	slots := make(chan struct{}, maxParallelSubtests)
+	var group errgroup.Group
+	group.SetLimit(maxParallelSubtests)
 	for _, test := range tests {
-		slots <- struct{}{}
-		wg.Go(func() {
-			defer func() { <-slots }()
+		group.Go(func() error {
 			t.Run(name(test), func(t *testing.T) { run(t, test) })
+			return nil
 		})
 	}
-	wg.Wait()
+	group.Wait()
 }
 
 // AwaitReady waits until every running, unpaused node is ready and one of them is the Raft leader.
