@@ -79,7 +79,7 @@ func TestAudit_Write_RecordsWriterTokenAndVersion(t *testing.T) {
 		return lease.QueryResult{Lease: &lease.Result{RemainingTTL: time.Minute, Metadata: session.ToLeaseMetadata(keys.Unrestricted)}},
 			locks.ReadInfo{}, nil
 	}
-	h := httpapi.New(httpapi.Config{Node: node, Clock: new(manualClock), AuditLogger: slog.New(slog.NewTextHandler(log, nil))}).Handler()
+	h := httpapi.New(httpapi.Config{EnableConsul: true, Node: node, Clock: new(manualClock), AuditLogger: slog.New(slog.NewTextHandler(log, nil))}).Handler()
 	doRequest(t, h, formRequest("PUT", "/v1/values/job", "value=1&token=17"))
 	doRequest(t, h, formRequest("PUT", "/v1/kv/config?acquire="+consulSession, "new"))
 	for _, want := range []string{

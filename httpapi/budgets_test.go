@@ -44,7 +44,7 @@ type sharedSidecar struct {
 
 func newSharedSidecar(t *testing.T, node httpapi.Node, connections int) *sharedSidecar {
 	s := &sharedSidecar{t: t, Recorder: httpapi.NopRecorder}
-	s.api = newAPI(httpapi.Config{Node: node, Keys: newKeyring(t, apitest.AuthFile), Recorder: s, ConnectionLimit: connections})
+	s.api = newAPI(httpapi.Config{EnableConsul: true, Node: node, Keys: newKeyring(t, apitest.AuthFile), Recorder: s, ConnectionLimit: connections})
 	s.handler = s.api.Handler()
 	t.Cleanup(func() {
 		time.Sleep(time.Minute)

@@ -87,7 +87,7 @@ func wantResponseOn(t *testing.T, conn net.Conn, request string, status int, tex
 
 func TestClientCertificate_AccessMatrix_ReturnsExpectedResponses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := serveMutualTLS(t, httpapi.Config{Node: newFakeNode(), MetricsHandler: scrape})
+		s := serveMutualTLS(t, httpapi.Config{EnableConsul: true, Node: newFakeNode(), MetricsHandler: scrape})
 		yesterday := testca.ExpiresAt(time.Now().Add(-24 * time.Hour))
 		issuedBy := func(ca *testca.CA) *tls.Certificate { return ca.IssueClientCert(t, webURI).Parse(t) }
 		web := s.issue(webURI)

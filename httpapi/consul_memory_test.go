@@ -47,7 +47,7 @@ func TestConsul_BlockingQuery_DoesNotRetainOwnResult(t *testing.T) {
 		"/v1/kv/large":                func() httpapi.Node { return largeValueNode{newFakeNode()} },
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			api := newAPI(httpapi.Config{Node: newNode()})
+			api := newAPI(httpapi.Config{EnableConsul: true, Node: newNode()})
 			handler := api.Handler()
 			before := heapInUse()
 			for range queries {

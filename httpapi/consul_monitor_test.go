@@ -45,7 +45,7 @@ func TestConsulMonitor_BudgetExhausted_ReturnsEarly(t *testing.T) {
 			"/v1/kv/web?recurse&index=10": time.Second,
 		} {
 			synctest.Test(t, func(t *testing.T) {
-				api := newAPI(httpapi.Config{Node: heldKeyNode{newFakeNode()}})
+				api := newAPI(httpapi.Config{EnableConsul: true, Node: heldKeyNode{newFakeNode()}})
 				api.ExhaustBudgets(exhausted, "reads")
 				began := time.Now()
 				resp := doRequest(t, api.Handler(), formRequest("GET", target, ""))
@@ -99,7 +99,7 @@ func TestConsulMonitor_AnotherKeyStallsLargeLists_IsServed(t *testing.T) {
 func TestConsulMonitor_CertificateExpires_ReconnectsWithoutError(t *testing.T) {
 	for _, target := range []string{"/v1/kv/web?index=10", "/v1/kv/web?recurse&index=10"} {
 		synctest.Test(t, func(t *testing.T) {
-			s := serveMutualTLS(t, httpapi.Config{Node: heldKeyNode{newFakeNode()}})
+			s := serveMutualTLS(t, httpapi.Config{EnableConsul: true, Node: heldKeyNode{newFakeNode()}})
 			conn := s.dialerWith(s.issue(webURI, testca.ExpiresAt(time.Now().Add(4*time.Second))))()
 			for closed := false; !closed && !t.Failed(); {
 				closed = wantResponseOn(t, conn, getRequest(target), 200, "Session").Close

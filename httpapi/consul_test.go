@@ -15,18 +15,29 @@ import (
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
 	"github.com/sidelock/sidelock/raftnode/locks"
+	"github.com/sidelock/sidelock/test/support/apitest"
 )
 
 const consulSession = "0a0a0a0a-0000-4000-8000-000000000000"
 
-func TestConsul_Disabled_RoutesAreAbsent(t *testing.T) {
-	h := httpapi.New(httpapi.Config{Node: newFakeNode(), DisableConsul: true}).Handler()
-	for _, path := range []string{"/v1/kv/a", "/v1/agent/self", "/v1/session/info/" + consulSession} {
-		w := httptest.NewRecorder() // bypass doRequest, because openapi.yaml does list these endpoints
-		h.ServeHTTP(w, formRequest("GET", path, ""))
-		if w.Code != http.StatusNotFound || !strings.Contains(w.Body.String(), "not_found") {
-			t.Errorf("%s: %d %s", path, w.Code, w.Body)
+func TestConsul_Disabled_EveryPathNamesTheFlag(t *testing.T) {
+	open := httpapi.New(httpapi.Config{Node: newFakeNode()})
+	keyed := httpapi.New(httpapi.Config{Node: newFakeNode(), Keys: newKeyring(t, apitest.AuthFile)})
+	for _, h := range []http.Handler{open.Handler(), open.UnixSocketHandler(), open.AdminHandler(), keyed.Handler()} {
+		for _, path := range []string{"kv", "kv/", "kv/a%2Fb", "txn", "session/info/" + consulSession, "session/list", "catalog/nodes"} {
+			for _, method := range []string{"GET", "PUT", "POST", "DELETE"} {
+				r := formRequest(method, "/v1/"+path, "")
+				r.Header.Set("X-Consul-Token", apitest.ReadKey)
+				w := httptest.NewRecorder() // bypass doRequest, because openapi.yaml lists only some of these requests
+				h.ServeHTTP(w, r)
+				if w.Code != http.StatusForbidden || !strings.Contains(w.Body.String(), "--enable-consul-api") {
+					t.Errorf("%s %s: %d %s", method, path, w.Code, w.Body)
+				}
+			}
 		}
+	}
+	if resp := doRequest(t, keyed.Handler(), formRequest("GET", "/v1/kv/a", "")); resp.StatusCode != http.StatusUnauthorized {
+		t.Errorf("without a key: status %d", resp.StatusCode)
 	}
 }
 
@@ -41,7 +52,7 @@ func TestConsul_Keys_MatchOpenAPI(t *testing.T) {
 		}
 		return lease.QueryResult{Resource: &in}, locks.ReadInfo{}, nil
 	}
-	h := httpapi.New(httpapi.Config{Node: node, Clock: new(manualClock)}).Handler()
+	h := httpapi.New(httpapi.Config{EnableConsul: true, Node: node, Clock: new(manualClock)}).Handler()
 	const entry = `{"LockIndex":17,"Key":"app/lock","Flags":0,"Value":"bWU=","Session":"` + consulSession +
 		`","CreateIndex":1400,"ModifyIndex":1800}`
 	for path, want := range map[string]string{
@@ -70,7 +81,7 @@ func TestConsul_StatusCodes_MatchOpenAPI(t *testing.T) {
 			}
 			return lease.QueryResult{Resource: new(lease.ResourceInfo)}, locks.ReadInfo{}, nil
 		}
-		h := httpapi.New(httpapi.Config{Node: node, Clock: synctestClock{time.Now()}}).Handler()
+		h := httpapi.New(httpapi.Config{EnableConsul: true, Node: node, Clock: synctestClock{time.Now()}}).Handler()
 		for _, c := range []struct {
 			method, path, body string
 			want               int

@@ -18,7 +18,7 @@ import (
 
 func TestPath_Name_IsDecodedExactlyOnce(t *testing.T) {
 	node := newFakeNode()
-	h := httpapi.New(httpapi.Config{Node: node}).Handler()
+	h := httpapi.New(httpapi.Config{EnableConsul: true, Node: node}).Handler()
 	paths := map[string]string{
 		"a+b": "a+b", "a+b%2Fc": "a+b/c", "a%2Bb": "a+b", "a%2fb": "a/b", "%61": "a", "a,b": "a,b", "a;b": "a;b",
 		"a%252Fb%2F": "a%2Fb/", "ü%2Fhold": "ü/hold", "{a}%2Fhold": "{a}/hold", // the last two are only partly encoded
@@ -42,7 +42,7 @@ func TestPath_Name_IsDecodedExactlyOnce(t *testing.T) {
 }
 
 func TestPath_APIKey_IsCheckedAgainstDecodedName(t *testing.T) {
-	h := httpapi.New(httpapi.Config{Node: newFakeNode(), Keys: newKeyring(t, apitest.AuthFile)}).Handler()
+	h := httpapi.New(httpapi.Config{EnableConsul: true, Node: newFakeNode(), Keys: newKeyring(t, apitest.AuthFile)}).Handler()
 	for segment, allowed := range map[string]bool{
 		"team-a%2Fx": true, "%74eam-a": true, "team-a%2F..%2Fteam-b": true, // a name within team-a
 		"team-a%252Fx": false, "team-a%252Ex": false, "team-a+x": false, "team-a%20": false, "team-a%2Cteam-b": false,

@@ -135,7 +135,7 @@ func testManyValues(t *testing.T, path, parameter string, rejectStatus int) {
 			}
 			return grantedResult(c), nil
 		}
-		h := httpapi.New(httpapi.Config{Node: node}).Handler()
+		h := httpapi.New(httpapi.Config{EnableConsul: true, Node: node}).Handler()
 		const share = admission.RequestBodyBudgetBytes / httpapi.MaxBodyBytes * 3 / 4
 		codes := make(chan int, 2*share)
 		for range cap(codes) {

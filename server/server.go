@@ -105,7 +105,7 @@ func Serve(ctx context.Context, cfg config.Serve, log *slog.Logger) error {
 		Version:         version.Get().Version,
 		DataDir:         dataDir,
 		ConnectionLimit: budget.ClientConns,
-		DisableConsul:   cfg.DisableConsulAPI,
+		EnableConsul:    cfg.EnableConsulAPI,
 		EnablePprof:     cfg.EnablePprof,
 	})
 	clients := limits.NewConnLimiter(budget.ClientConns, log)

@@ -3,7 +3,7 @@
 scope: main
 name: db-1
 
-# The local sidecar, which Patroni treats as a Consul agent.
+# The local sidecar, which Patroni treats as a Consul agent. sidelock.service.d/patroni.conf enables that API.
 consul:
   host: 127.0.0.1:5625
 

@@ -39,7 +39,7 @@ func TestRecordedConversations_EachRelease_ResponsesMatch(t *testing.T) {
 	parallel(t)
 	if *update {
 		r := &recorder{t: t}
-		t.Run("record", func(t *testing.T) { exerciseAPI(t, testcluster.Start(t, 1).Nodes[0], r) })
+		t.Run("record", func(t *testing.T) { exerciseAPI(t, testcluster.Start(t, 1, "--enable-consul-api").Nodes[0], r) })
 		err := errors.Join(os.MkdirAll(recordingsDir, 0o755), os.WriteFile(unreleasedRecording, r.buf.Bytes(), 0o644))
 		if err != nil {
 			t.Fatal(err)
@@ -55,7 +55,7 @@ func TestRecordedConversations_EachRelease_ResponsesMatch(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			replayRecording(t, testcluster.Start(t, 1).Nodes[0], string(text))
+			replayRecording(t, testcluster.Start(t, 1, "--enable-consul-api").Nodes[0], string(text))
 		})
 	}
 }

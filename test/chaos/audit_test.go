@@ -50,7 +50,7 @@ func TestAuditLog_EveryAPI_IdentifiesCaller(t *testing.T) {
 		}
 	}
 	write(keyEntry("intern", oldKey))
-	n := testcluster.NewUnstarted(t, 1, "--api-auth-file", keys, "--audit-log", file).Nodes[0]
+	n := testcluster.NewUnstarted(t, 1, "--api-auth-file", keys, "--audit-log", file, "--enable-consul-api").Nodes[0]
 	n.Start()
 	n.AwaitReady()
 	// wantLines waits for lines that match the patterns, in order.

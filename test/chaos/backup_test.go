@@ -58,7 +58,8 @@ func editBackup(t *testing.T, path string, edit func(*admin.Backup)) {
 
 func TestRestore_NewClusterWithClockBehind_KeepsValuesRoundsAndTokenOrder(t *testing.T) {
 	parallel(t)
-	old, fresh := testcluster.Start(t, 1).Nodes[0], testcluster.Start(t, 1).Nodes[0]
+	old := testcluster.Start(t, 1, "--enable-consul-api").Nodes[0]
+	fresh := testcluster.Start(t, 1, "--enable-consul-api").Nodes[0]
 	file := filepath.Join(t.TempDir(), "nightly backup")
 	// The old cluster's tokens are a year ahead, as if its clock had been.
 	old.AdminRequest("POST", "/v1/restore", "last_token", fmt.Sprint(time.Now().AddDate(1, 0, 0).UnixMicro()),

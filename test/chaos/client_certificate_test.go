@@ -43,7 +43,7 @@ func startCertificateCluster(t *testing.T) *certificateCluster {
 		host, _, _ := net.SplitHostPort(n.API)
 		cert, key := serverCA.IssueServerCert(t, func(c *x509.Certificate) { c.IPAddresses[0] = net.ParseIP(host) })
 		n.Start("--api-tls-cert", testca.WriteFile(t, cert), "--api-tls-key", testca.WriteFile(t, key),
-			"--api-auth-file", authFile, "--api-client-ca", c.clientCAFile, "--peer-secret-file", secretFile)
+			"--api-auth-file", authFile, "--api-client-ca", c.clientCAFile, "--peer-secret-file", secretFile, "--enable-consul-api")
 		c.awaitCurl("status=200", n, testca.Files{}, "/readyz")
 	}
 	return c

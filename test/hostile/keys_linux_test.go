@@ -78,7 +78,7 @@ func startClusterWithKeys(t *testing.T) (cluster *testcluster.Cluster, follower,
 	if err := os.WriteFile(file, []byte(authFile), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	flags := []string{"--api-auth-file", file, "--peer-insecure"}
+	flags := []string{"--api-auth-file", file, "--peer-insecure", "--enable-consul-api"}
 	cluster = testcluster.NewUnstarted(t, 3, flags...)
 	flags = append(flags, "--role", "proxy", "--bootstrap-expect", "3")
 	proxy = cluster.AddNode("proxy", append(testcluster.JoinArgs(cluster.Nodes...), flags...)...)

@@ -118,7 +118,7 @@ func startSharedNode(t *testing.T, useTLS bool) *sharedNode {
 		return path
 	}
 	n := &sharedNode{t: t, url: "http://"}
-	n.flags = []string{"--api-auth-file", write([]byte(authFile)), "--peer-insecure", testcluster.StableLeaderFlag}
+	n.flags = []string{"--api-auth-file", write([]byte(authFile)), "--peer-insecure", "--enable-consul-api", testcluster.StableLeaderFlag}
 	env := goMemLimitEnv
 	if useTLS {
 		env = goMemLimitEnvWithTLS

@@ -71,7 +71,7 @@ resources:
 drainTimeoutSeconds: 5
 logLevel: info
 logFormat: json
-# Additional flags for `sidelock serve`, for example ["--audit-log=-"].
+# Additional flags for `sidelock serve`, for example ["--audit-log=-"], or ["--enable-consul-api"] for Consul clients.
 extraArgs: []
 # Additional environment variables. They replace those of the chart that have the same name.
 extraEnv: []

@@ -14,7 +14,7 @@ import (
 
 func TestKV_Operations_RoundTrip(t *testing.T) {
 	t.Parallel()
-	g := testcluster.Start(t, 2)
+	g := testcluster.Start(t, 2, "--enable-consul-api")
 	kv, remote := newClient(t, g.Nodes[0]).KV(), newClient(t, g.Nodes[1]).KV()
 	pair := &api.KVPair{Key: "app/a", Value: []byte("1\x00\xff"), Flags: 42}
 	if _, err := kv.Put(pair, nil); err != nil {
@@ -64,7 +64,7 @@ func TestKV_Operations_RoundTrip(t *testing.T) {
 
 func TestKV_BlockingList_WaitsForChange(t *testing.T) {
 	t.Parallel()
-	g := testcluster.Start(t, 2)
+	g := testcluster.Start(t, 2, "--enable-consul-api")
 	kv, remote := newClient(t, g.Nodes[0]).KV(), newClient(t, g.Nodes[1]).KV()
 	_, before, err := remote.List("app/", nil)
 	if err != nil {
@@ -91,7 +91,7 @@ func TestKV_BlockingList_WaitsForChange(t *testing.T) {
 // TestSemaphore_ThreeContenders_TwoHold checks that the third contender waits until a slot is released.
 func TestSemaphore_ThreeContenders_TwoHold(t *testing.T) {
 	t.Parallel()
-	g := testcluster.Start(t, 3)
+	g := testcluster.Start(t, 3, "--enable-consul-api")
 	var semaphores []*api.Semaphore
 	for _, n := range g.Nodes {
 		options := &api.SemaphoreOptions{Prefix: "app/slots", Limit: 2, SessionTTL: longTTL}

@@ -53,7 +53,7 @@ func TestLock_Faults_KeepsMutualExclusion(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			g := testcluster.StartWithLinks(t, 3)
+			g := testcluster.StartWithLinks(t, 3, "--enable-consul-api")
 			nodes := g.Nodes
 			if name == "Raft leader killed" {
 				nodes = g.NodesExcept(g.Leader())
@@ -66,7 +66,7 @@ func TestLock_Faults_KeepsMutualExclusion(t *testing.T) {
 // TestLock_SidecarRestarts_VaultKeepsLock uses the same lock options as Vault's ha_storage "consul".
 func TestLock_SidecarRestarts_VaultKeepsLock(t *testing.T) {
 	t.Parallel()
-	g := testcluster.Start(t, 3)
+	g := testcluster.Start(t, 3, "--enable-consul-api")
 	vault := api.LockOptions{Key: "vault/core/lock", Value: []byte("some-uuid"),
 		SessionName: "Vault Lock", SessionTTL: "15s", LockWaitTime: 15 * time.Second, MonitorRetries: 5}
 	b := startContest(t, g.Nodes[:1], vault)
@@ -95,7 +95,7 @@ func newClient(t *testing.T, n *testcluster.Node) *api.Client {
 
 func TestSession_RenewedOnAnotherNode_IsUnchanged(t *testing.T) {
 	t.Parallel()
-	g := testcluster.Start(t, 2)
+	g := testcluster.Start(t, 2, "--enable-consul-api")
 	local, remote := newClient(t, g.Nodes[0]), newClient(t, g.Nodes[1])
 	want := api.SessionEntry{Name: "a name", TTL: longTTL, Behavior: "delete", LockDelay: 3 * time.Second}
 	id, _, err := local.Session().Create(&want, nil)

@@ -58,15 +58,21 @@ except consul.NotFound:
 
 func TestPython_LeaderElection_Works(t *testing.T) {
 	t.Parallel()
+	runPython(t, pythonElectionScript, "--enable-consul-api")
+}
+
+// runPython starts a node with the given flags, and runs a script with the node's host and port as its arguments.
+func runPython(t *testing.T, script string, flags ...string) {
+	t.Helper()
 	testenv.Require(t, python)
 	if err := exec.Command(python, "-I", "-c", "import consul").Run(); err != nil {
 		testenv.Unavailable(t, "python3-consul is not installed")
 	}
-	host, port, err := net.SplitHostPort(testcluster.Start(t, 1).Nodes[0].API)
+	host, port, err := net.SplitHostPort(testcluster.Start(t, 1, flags...).Nodes[0].API)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if out, err := exec.CommandContext(t.Context(), python, "-I", "-c", pythonElectionScript, host, port).CombinedOutput(); err != nil {
+	if out, err := exec.CommandContext(t.Context(), python, "-I", "-c", script, host, port).CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}
 }

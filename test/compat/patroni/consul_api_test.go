@@ -43,7 +43,7 @@ func TestPatroni_ConsulRequestsFromTwoNodes_Succeed(t *testing.T) {
 	if exec.Command(python, "-c", "import patroni.dcs.consul").Run() != nil {
 		testenv.Unavailable(t, "patroni is not installed")
 	}
-	api := testcluster.Start(t, 1).Nodes[0].API
+	api := testcluster.Start(t, 1, "--enable-consul-api").Nodes[0].API
 	if out, err := exec.CommandContext(t.Context(), python, "-c", dcsScript, api).CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}
@@ -52,7 +52,7 @@ func TestPatroni_ConsulRequestsFromTwoNodes_Succeed(t *testing.T) {
 // TestLeaderKey_Changes_NotifiesVIPManager watches the leader key with a blocking query, as vip-manager does.
 func TestLeaderKey_Changes_NotifiesVIPManager(t *testing.T) {
 	t.Parallel()
-	c, err := api.NewClient(&api.Config{Address: testcluster.Start(t, 1).Nodes[0].API, WaitTime: 10 * time.Minute})
+	c, err := api.NewClient(&api.Config{Address: testcluster.Start(t, 1, "--enable-consul-api").Nodes[0].API, WaitTime: 10 * time.Minute})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -27,7 +27,7 @@ var sidelockStore = store{
 	name: "sidelock",
 	command: func(m *machine, all []*machine) []string {
 		command := []string{testcluster.Binary(), "serve", "--node", m.name, "--data-dir", "data", "--api-addr", m.client,
-			"--peer-addr", m.peer, "--bootstrap-expect", "3", "--drain-timeout", "1s"}
+			"--peer-addr", m.peer, "--bootstrap-expect", "3", "--drain-timeout", "1s", "--enable-consul-api"}
 		for _, other := range all {
 			command = append(command, "--join", other.peer)
 		}

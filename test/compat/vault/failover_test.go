@@ -42,7 +42,7 @@ var faults = []fault{
 }
 
 func TestFailover_ActiveServerFails_StandbyTakesOver(t *testing.T) {
-	g := testcluster.Start(t, 3)
+	g := testcluster.Start(t, 3, "--enable-consul-api")
 	storage := t.TempDir()
 	var servers []*server
 	for _, n := range g.Nodes {
