@@ -98,10 +98,14 @@ type EndpointList struct {
 
 // Endpoint describes one API endpoint.
 type Endpoint struct {
+	Group       string   `json:"group"` // for display, such as "locks"
 	Method      string   `json:"method"`
 	Path        string   `json:"path"`
 	Description string   `json:"description"`
-	Params      []string `json:"params"` // parameters that the sidecar accepts
+	Core        bool     `json:"core,omitzero"`        // most applications need only the core endpoints
+	Beta        bool     `json:"beta,omitzero"`        // the endpoint may change in a minor release
+	Params      []string `json:"params"`               // parameters that the sidecar accepts
+	BetaParams  []string `json:"beta_params,omitzero"` // those of Params that may change in a minor release
 }
 
 // LivenessResponse is the response to /livez.

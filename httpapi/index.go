@@ -7,7 +7,6 @@ import (
 
 	"github.com/gin-gonic/gin"
 	"github.com/sidelock/sidelock/api"
-	"github.com/sidelock/sidelock/httpapi/convert"
 )
 
 // serveEndpointList lists the endpoints that are currently available. It helps new users explore the API, and lets newer
@@ -20,27 +19,51 @@ func serveEndpointList(c *gin.Context) {
 		return
 	}
 	sendJSON(c, http.StatusOK, &api.EndpointList{
-		Service: "sidelock",
-		Version: req.api.config.Version,
-		Node:    req.api.nodeName[0],
-		Docs:    "/openapi.yaml",
-		Example: exampleCurl(c),
-		Endpoints: convert.Slice(req.api.routesAtFeatureLevel(), func(r *route) api.Endpoint {
-			return api.Endpoint{
-				Method:      r.method,
-				Path:        pathParamPattern.ReplaceAllString(r.path, "{$1}"),
-				Description: r.description,
-				Params:      slices.DeleteFunc(r.handler.paramNames(), req.api.service.NeedsHigherFeatureLevel),
-			}
-		}),
+		Service:   "sidelock",
+		Version:   req.api.config.Version,
+		Node:      req.api.nodeName[0],
+		Docs:      "/openapi.yaml",
+		Example:   exampleCurl(c),
+		Endpoints: req.api.listEndpoints(),
 	})
 }
 
-// routesAtFeatureLevel returns the routes that are usable at the cluster's current feature level.
-func (a *API) routesAtFeatureLevel() []route {
-	return slices.DeleteFunc(slices.Clone(a.routes), func(r route) bool {
-		return a.service.NeedsHigherFeatureLevel(r.operationID)
-	})
+// listEndpoints returns the endpoints that are usable at the cluster's current feature level, with the core ones first.
+func (a *API) listEndpoints() []api.Endpoint {
+	var core, others []api.Endpoint
+	for i := range a.routes {
+		r := &a.routes[i]
+		if a.service.NeedsHigherFeatureLevel(r.operationID) {
+			continue
+		}
+		params := slices.DeleteFunc(r.handler.paramNames(), a.service.NeedsHigherFeatureLevel)
+		endpoint := api.Endpoint{
+			Group:       r.group,
+			Method:      r.method,
+			Path:        pathParamPattern.ReplaceAllString(r.path, "{$1}"),
+			Description: r.description,
+			Core:        r.core,
+			Beta:        r.isBeta(),
+			Params:      params,
+		}
+		for _, name := range params {
+			if slices.Contains(betaParams, name) {
+				endpoint.BetaParams = append(endpoint.BetaParams, name)
+			}
+		}
+		if r.core {
+			core = append(core, endpoint)
+		} else {
+			others = append(others, endpoint)
+		}
+	}
+	return append(core, others...)
+}
+
+// betaParams lists the parameters of priorities and rounds, which otherwise stable endpoints accept.
+var betaParams = []string{
+	"priority", "round", "max_attempts", "next_run_in", "job", "schedule", "previous_schedule", "start_delay",
+	"retry_window", "rerun", "exit_code", "not_started",
 }
 
 // exampleCurl returns a curl command that works on this listener. The user must fill in the API key.

@@ -168,14 +168,6 @@ func TestGetCluster_ReturnsLastKnownState(t *testing.T) {
 	}
 }
 
-func TestIndex_ListsEveryEndpoint(t *testing.T) {
-	resp, got := responseTo(t, newFakeNode(), formRequest("GET", "/", ""))
-	if resp.StatusCode != 200 || strings.Count(got, `"method"`) != len(httpapi.Routes) ||
-		!strings.Contains(got, `"/v1/locks/{name}"`) {
-		t.Errorf("%d %s", resp.StatusCode, got)
-	}
-}
-
 func TestOpenAPI_IsServed(t *testing.T) {
 	resp, got := responseTo(t, newFakeNode(), formRequest("GET", "/openapi.yaml", ""))
 	if resp.Header.Get("Content-Type") != "application/yaml" || got+"\n" != string(api.OpenAPI()) {

@@ -31,7 +31,21 @@ type route struct {
 	// with a lease ID is still passed to the node, because its client may be resuming a lock that it already holds or
 	// waits for.
 	rejectWhenDraining bool
+
+	group string // set by [inGroup]
+	core  bool   // one of the dozen endpoints that most applications need
+	beta  bool   // see docs/reference/stability.md; implied for the Consul API
 }
+
+// inGroup sets the group under which GET / lists the routes.
+func inGroup(group string, members []route) []route {
+	for i := range members {
+		members[i].group = group
+	}
+	return members
+}
+
+func (r *route) isBeta() bool { return r.beta || r.handler.consul }
 
 // The permissions that a route can require when API keys are enabled. The caller's key must have at least one of the
 // route's verbs. If the path has a :name parameter, the key's prefixes must also cover that name.

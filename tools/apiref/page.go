@@ -55,6 +55,9 @@ func (p *page) writeIntroduction(sections []*section) {
 		p.paragraph("The specification is licensed under " + license.require("name").text() + ".")
 	}
 
+	p.writeCoreEndpoints(sections)
+
+	p.block("## Contents")
 	contents := []string{"- " + link("Conventions", "conventions"), "- " + link("Endpoint index", "endpoint-index")}
 	for _, s := range sections {
 		contents = append(contents, "  - "+link(s.name, anchorOf("tag", s.name)))
@@ -84,6 +87,23 @@ func (p *page) writeIntroduction(sections []*section) {
 	}
 	p.table([]string{"Setting", "Value", "Description"}, rows)
 	p.paragraph(markdownText(info.get("description")))
+}
+
+// writeCoreEndpoints lists the operations that have the extension x-core.
+func (p *page) writeCoreEndpoints(sections []*section) {
+	var rows [][]string
+	for _, s := range sections {
+		group := link(s.name, anchorOf("tag", s.name))
+		for _, e := range s.endpoints {
+			if e.op.get("x-core").text() == "true" {
+				rows = append(rows, []string{group, inlineCode(e.requestLine), link(e.summary, anchorOf("op", e.id))})
+				group = "" // only the first row of a group names it
+			}
+		}
+	}
+	p.block("## Core endpoints")
+	p.paragraph("Most applications need only these endpoints.")
+	p.table([]string{"Group", "Endpoint", "Operation"}, rows)
 }
 
 func (p *page) writeIndex(sections []*section) {
