@@ -120,11 +120,17 @@ func newRootCommand(inv *invocation) *cobra.Command {
 	for _, name := range []string{"help", "version"} { // too well known to need listing
 		root.Flag(name).Hidden = true
 	}
-	newGroup := func(use, short, long string) *cobra.Command {
+	addCommands(root, inv)
+	return root
+}
+
+// addCommands adds all commands, in the order of --help.
+func addCommands(root *cobra.Command, inv *invocation) {
+	newParent := func(use, short, long string) *cobra.Command {
 		return &cobra.Command{Use: use, Short: short, Long: long, Args: root.Args, RunE: root.RunE}
 	}
-	value := newGroup("value COMMAND", "Read and write the small values stored with locks", valueHelp)
-	lease := newGroup("lease COMMAND", "Hold a lock across several commands, such as CI steps", leaseHelp)
+	value := newParent("value COMMAND", "Read and write the small values stored with locks", valueHelp)
+	lease := newParent("lease COMMAND", "Hold a lock across several commands, such as CI steps", leaseHelp)
 	parent := value
 	add := func(command any, use, short, long string) {
 		parent.AddCommand(inv.newCommand(command, &cobra.Command{Use: use, Short: short, Long: long}))
@@ -137,17 +143,6 @@ func newRootCommand(inv *invocation) *cobra.Command {
 	add(&acquireLeaseCommand{}, "acquire NAME", "Acquire a lock, and print its fencing token", leaseHelp)
 	add(&renewLeaseCommand{}, "renew NAME", "Restart the lock's TTL, and print its fencing token", "")
 	add(&releaseLeaseCommand{}, "release NAME", "Release the lock, and delete its lease file", "")
-	parent = root
-	add(&serveCommand{}, "serve", "Run a sidecar (by default, a single-node cluster)", serveHelp)
-	add(&devCommand{}, "dev", "Run a local cluster for development", "")
-	add(&runCommand{}, "run NAME… [flags] -- CMD…", "Hold a lock while a command runs", runHelp)
-	add(&electCommand{}, "elect NAME [flags] [-- CMD…]", "Campaign in an election; run a command while leading", electHelp)
-	add(&electionLeaderCommand{}, "leader NAME", "Print the leader of an election", leaderHelp)
-	add(&electorCommand{}, "kubernetes-elector", "Replace the retired Kubernetes leader-elector sidecar", electorHelp)
-	add(&listCommand{kind: client.KindLock}, "locks", "List locks with their holders and waiter counts", "")
-	add(&listCommand{kind: client.KindElection}, "elections", "List elections with their leaders and standby counts", "")
-	add(&leasesCommand{}, "leases", "List leases with their owners, TTLs and locks", "")
-	add(&showCommand{}, "show NAME", "Show one lock or election: holders, queue, history", "")
 	jobs := inv.newCommand(&jobsCommand{}, &cobra.Command{
 		Use:   "jobs",
 		Long:  jobsHelp,
@@ -158,21 +153,53 @@ func newRootCommand(inv *invocation) *cobra.Command {
 		Long:  forgetJobsHelp,
 		Short: "Forget the rounds of a job, so that they may run again",
 	}))
-	root.AddCommand(jobs, value, lease)
-	add(&watchCommand{}, "watch", "Stream lock and election events", "")
-	add(&releaseCommand{}, "release [NAME]", "Force-release one or more locks", "")
-	add(&transferElectionLeaderCommand{}, "transfer-leader NAME",
-		"Transfer an election's leadership to a standby", transferLeaderHelp)
-	add(&doctorCommand{}, "doctor", "Diagnose why a sidecar cannot start or join", doctorHelp)
+
+	parent = root
+	add(&serveCommand{}, "serve", "Run a sidecar (by default, a single-node cluster)", serveHelp)
+	add(&devCommand{}, "dev", "Run a local cluster for development", "")
+	add(&runCommand{}, "run NAME… [flags] -- CMD…", "Hold a lock while a command runs", runHelp)
+	add(&electCommand{}, "elect NAME [flags] [-- CMD…]", "Campaign in an election; run a command while leading", electHelp)
 	add(&statusCommand{}, "status", "Show cluster status and health", "")
+	groupNewCommands(root, "Main commands")
+
+	add(&listCommand{kind: client.KindLock}, "locks", "List locks with their holders and waiter counts", "")
+	add(&listCommand{kind: client.KindElection}, "elections", "List elections with their leaders and standby counts", "")
+	add(&leasesCommand{}, "leases", "List leases with their owners, TTLs and locks", "")
+	add(&showCommand{}, "show NAME", "Show one lock or election: holders, queue, history", "")
+	add(&electionLeaderCommand{}, "leader NAME", "Print the leader of an election", leaderHelp)
+	add(&watchCommand{}, "watch", "Stream lock and election events", "")
+	root.AddCommand(value, lease)
+	add(&releaseCommand{}, "release [NAME]", "Force-release one or more locks", "")
+	groupNewCommands(root, "Locks and elections")
+
+	add(&doctorCommand{}, "doctor", "Diagnose why a sidecar cannot start or join", doctorHelp)
 	add(&membersCommand{}, "members", "List cluster members with their IDs and roles", "")
 	add(&removeCommand{}, "remove MEMBER", "Remove a permanently lost member from the cluster", removeHelp)
 	add(&limitsCommand{}, "limits", "Show or change the cluster's limits", limitsHelp)
 	add(&backupCommand{}, "backup [FILE]", "Save the values and rounds to a file", backupHelp)
 	add(&restoreCommand{}, "restore [FILE]", "Merge a backup into the cluster", restoreHelp)
 	add(&recoverCommand{}, "recover", "Rebuild the cluster from one node after quorum loss", "")
+	groupNewCommands(root, "Cluster operations")
+
+	root.AddCommand(jobs)
+	add(&transferElectionLeaderCommand{}, "transfer-leader NAME",
+		"Transfer an election's leadership to a standby", transferLeaderHelp)
+	add(&electorCommand{}, "kubernetes-elector", "Replace the retired Kubernetes leader-elector sidecar", electorHelp)
+	groupNewCommands(root, "Beta commands (may change in a minor release)")
+
 	add(&versionCommand{}, "version", "Print the version, commit, and Go and raft versions", "")
-	return root
+	const other = "Other commands"
+	groupNewCommands(root, other)
+	root.SetHelpCommandGroupID(other)
+	root.SetCompletionCommandGroupID(other)
+}
+
+// groupNewCommands puts the commands that have no group yet under a heading of --help.
+func groupNewCommands(root *cobra.Command, title string) {
+	root.AddGroup(&cobra.Group{ID: title, Title: title})
+	for _, cmd := range root.Commands() {
+		cmd.GroupID = cmp.Or(cmd.GroupID, title)
+	}
 }
 
 // newCommand connects a cobra command to its implementation, and returns cmd. The command parameter is the
@@ -212,6 +239,9 @@ func (inv *invocation) newCommand(command any, cmd *cobra.Command) *cobra.Comman
 	return cmd
 }
 
+// betaHelp starts the help of a beta command; see docs/reference/stability.md.
+const betaHelp = "Beta: this command may change in a minor release.\n\n"
+
 // helpWidth is the column at which --help output wraps, the width of a standard terminal.
 const helpWidth = 80
 
@@ -220,8 +250,12 @@ func printUsage(cmd *cobra.Command) error {
 	out := cmd.OutOrStdout()
 	fmt.Fprintf(out, "Usage: %s\n", cmd.UseLine())
 	if cmd.HasAvailableSubCommands() {
-		fmt.Fprintf(out, "\nCommands:\n")
+		heading := ""
 		for _, sub := range cmd.Commands() {
+			if group := cmp.Or(sub.GroupID, "Commands"); group != heading {
+				heading = group
+				fmt.Fprintf(out, "\n%s:\n", heading)
+			}
 			fmt.Fprintf(out, "  %-*s %s\n", sub.NamePadding(), sub.Name(), sub.Short)
 		}
 		fmt.Fprintf(out, "\n`%s COMMAND --help` explains a command.\n", cmd.CommandPath())

@@ -16,7 +16,7 @@ import (
 type electCommand struct {
 	Name     string
 	Value    string `flag:"value" placeholder:"TEXT" help:"Text about the leader that others can read, such as its address."`
-	Priority int    `flag:"priority" placeholder:"N" help:"Priority from 0 to 1000. The standby with the highest priority leads next, but never preempts the leader."`
+	Priority int    `flag:"priority" placeholder:"N" help:"Beta. Priority from 0 to 1000. The standby with the highest priority leads next, but never preempts the leader."`
 	holdFlags
 }
 

@@ -42,7 +42,7 @@ type electorCommand struct {
 	IgnoredBoolFlags  bool     `flag:"use-cluster-credentials,alsologtostderr,insecure-skip-tls-verify,logtostderr,match-server-version" hidden:"" help:"Ignored."`
 }
 
-const electorHelp = `Campaign in an election and respond to GET / with the leader's {"name":"ID"},
+const electorHelp = betaHelp + `Campaign in an election and respond to GET / with the leader's {"name":"ID"},
 like the retired Kubernetes leader-elector sidecar. The name is "" if there is
 no leader, or if the leader could change before the next poll.`
 

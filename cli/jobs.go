@@ -17,7 +17,7 @@ type jobsCommand struct {
 	queryFlags
 }
 
-const jobsHelp = `List every lock that has run a job with --once-per or --round: its last round
+const jobsHelp = betaHelp + `List every lock that has run a job with --once-per or --round: its last round
 and result, its last success, and its next run. OVERDUE is the time since a
 scheduled job started failing or missed a round.`
 
@@ -101,7 +101,7 @@ type forgetJobsCommand struct {
 	adminFlags
 }
 
-const forgetJobsHelp = `Forget the rounds, the schedule and the last success of a job. Use it to retire
+const forgetJobsHelp = betaHelp + `Forget the rounds, the schedule and the last success of a job. Use it to retire
 a job, which ends its alert, or to make room when the table of rounds is full.
 
 A machine that starts a forgotten job runs it, even if that round was done.

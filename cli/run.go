@@ -21,13 +21,13 @@ type runCommand struct {
 	MaxSilence       time.Duration `flag:"max-silence" placeholder:"TIME" help:"Give up the lock if sidelock is frozen or CMD stays stopped for this long; at least the TTL. A stopped CMD is killed first, but a CMD that runs on while only sidelock is frozen cannot be. Default: no limit."`
 	Shared           bool          `flag:"shared" help:"Hold the lock together with other shared holders."`
 	MaxHolders       int           `flag:"limit" placeholder:"N" help:"Maximum number of holders, including this one. Default: 1."`
-	OncePer          string        `flag:"once-per" placeholder:"'0 3 * * *'" help:"Run CMD once per scheduled time, even if cron starts it on several machines. Use the same schedule as the crontab entry: five fields, or an alias such as @daily. Prefix CRON_TZ=ZONE to name the scheduler's time zone. Raises the default --ttl to at most 5m."`
-	Round            string        `flag:"round" placeholder:"NAME" help:"Run CMD once for this name, such as 2026-12-22. For schedulers other than cron."`
-	Job              string        `flag:"job" placeholder:"ID" help:"Identity of the job, which must be the same for all starts of a round. Set it if CMD differs between machines. Default: a digest of CMD and its arguments."`
-	MaxAttempts      int           `flag:"max-attempts" placeholder:"N" default:"1" help:"Maximum number of attempts per round, across all machines."`
-	Verbose          bool          `flag:"verbose" help:"Print a line if the round is already done, even without a terminal."`
-	Rerun            bool          `flag:"rerun" help:"Run a round that failed or was missed, regardless of --max-attempts. For manual use, with --once-per or --round."`
-	PreviousSchedule string        `flag:"previous-schedule" placeholder:"SCHEDULE" help:"Change the job's schedule: the previous value of --once-per."`
+	OncePer          string        `flag:"once-per" placeholder:"'0 3 * * *'" help:"Beta. Run CMD once per scheduled time, even if cron starts it on several machines. Use the same schedule as the crontab entry: five fields, or an alias such as @daily. Prefix CRON_TZ=ZONE to name the scheduler's time zone. Raises the default --ttl to at most 5m."`
+	Round            string        `flag:"round" placeholder:"NAME" help:"Beta. Run CMD once for this name, such as 2026-12-22. For schedulers other than cron."`
+	Job              string        `flag:"job" placeholder:"ID" help:"Beta. Identity of the job, which must be the same for all starts of a round. Set it if CMD differs between machines. Default: a digest of CMD and its arguments."`
+	MaxAttempts      int           `flag:"max-attempts" placeholder:"N" default:"1" help:"Beta. Maximum number of attempts per round, across all machines."`
+	Verbose          bool          `flag:"verbose" help:"Beta. Print a line if the round is already done, even without a terminal."`
+	Rerun            bool          `flag:"rerun" help:"Beta. Run a round that failed or was missed, regardless of --max-attempts. For manual use, with --once-per or --round."`
+	PreviousSchedule string        `flag:"previous-schedule" placeholder:"SCHEDULE" help:"Beta. Change the job's schedule: the previous value of --once-per."`
 	holdFlags
 
 	round                   scheduledRound // this invocation's round; the name is empty if there is none

@@ -20,7 +20,7 @@ type transferElectionLeaderCommand struct {
 	adminFlags
 }
 
-const transferLeaderHelp = `Transfer leadership to a standby, and wait until it has confirmed that it leads.
+const transferLeaderHelp = betaHelp + `Transfer leadership to a standby, and wait until it has confirmed that it leads.
 Standbys that are overdue or unreachable are skipped. If none is suitable, the
 leader is left alone. The leader has the rest of its lease to stop its work.
 

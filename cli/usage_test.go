@@ -122,6 +122,22 @@ func TestHelp_UsageLine_ShowsArguments(t *testing.T) {
 	}
 }
 
+func TestHelp_Commands_AreGroupedWithMainOnesFirst(t *testing.T) {
+	help := invoke(t, nil, "--help").stdout
+	mustContain(t, help, "\nMain commands:\n  serve ")
+	root := Command()
+	for _, group := range root.Groups() {
+		if n := strings.Count(help, "\n"+group.Title+":\n"); n != 1 {
+			t.Errorf("the heading %q appears %d times:\n%s", group.Title, n, help)
+		}
+	}
+	for _, cmd := range root.Commands() {
+		if strings.HasPrefix(cmd.GroupID, "Beta") != strings.HasPrefix(cmd.Long, betaHelp) {
+			t.Errorf("%s is listed under %q, but its help is %q", cmd.Name(), cmd.GroupID, cmd.Long)
+		}
+	}
+}
+
 // leafCommands returns the commands that have their own flags, in the order of --help.
 func leafCommands(root *cobra.Command) (all []*cobra.Command) {
 	for _, command := range root.Commands() {
