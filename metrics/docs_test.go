@@ -4,16 +4,19 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"regexp"
 	"strings"
 	"testing"
+
+	"go.yaml.in/yaml/v3"
 )
 
 var update = flag.Bool("update", false, "rewrite the table of docs/reference/metrics.md")
 
 const metricsPage = "../docs/reference/metrics.md"
 
-// TestMetricsPage_Table_MatchesCode compares the table of the page with the metrics and their help
-// texts. After a change, run: go test ./metrics -run TestMetricsPage -update
+// TestMetricsPage_Table_MatchesCode compares the table of the page with the metrics, their help texts
+// and the alerts. After a change, run: go test ./metrics -run TestMetricsPage -update
 func TestMetricsPage_Table_MatchesCode(t *testing.T) {
 	page, err := os.ReadFile(metricsPage)
 	if err != nil {
@@ -45,8 +48,9 @@ func metricsTable(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
+	alerts := alertExpressions(t)
 	var table strings.Builder
-	table.WriteString("\n| Metric | Aggregation | Description |\n|---|---|---|\n")
+	table.WriteString("\n| Metric | Stability | Aggregation | Description |\n|---|---|---|---|\n")
 	for _, f := range families {
 		if !strings.HasPrefix(f.GetName(), "sidelock_") {
 			continue
@@ -66,7 +70,33 @@ func metricsTable(t *testing.T) string {
 		} else if meaning, nodes = strings.CutSuffix(meaning, helpSuffixSum); nodes {
 			over = "sum"
 		}
-		fmt.Fprintf(&table, "| `%s` | %s | %s |\n", name, over, meaning)
+		stability := "beta"
+		if regexp.MustCompile(`\b` + f.GetName() + `(_bucket|_count|_sum)?\b`).MatchString(alerts) {
+			stability = "**stable**"
+		}
+		fmt.Fprintf(&table, "| `%s` | %s | %s | %s |\n", name, stability, over, meaning)
 	}
 	return table.String()
+}
+
+// alertExpressions returns the queries of all alerts, one after the other. The metrics in them are the stable ones.
+func alertExpressions(t *testing.T) string {
+	t.Helper()
+	text, err := os.ReadFile("../deploy/prometheus/sidelock.rules.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var file struct {
+		Groups []struct{ Rules []struct{ Expr string } }
+	}
+	if err := yaml.Unmarshal(text, &file); err != nil {
+		t.Fatal(err)
+	}
+	var expressions []string
+	for _, group := range file.Groups {
+		for _, rule := range group.Rules {
+			expressions = append(expressions, rule.Expr)
+		}
+	}
+	return strings.Join(expressions, "\n")
 }
