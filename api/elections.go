@@ -66,6 +66,8 @@ const (
 )
 
 // TransferResponse is the response to starting a leadership transfer.
+//
+// Beta: transfers may change in a minor release.
 type TransferResponse struct {
 	Name      string       `json:"name"`
 	State     string       `json:"state"` // always "transferring"

@@ -38,6 +38,8 @@ func (c *Client) Campaign(ctx context.Context, election, value string, o LeaseOp
 }
 
 // MaxPriority is the highest priority of a candidate; see [LeaseOptions].
+//
+// Beta: priorities may change in a minor release.
 const MaxPriority = 1000
 
 func validatePriority(op string, kind Kind, priority int) error {

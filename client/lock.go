@@ -34,6 +34,8 @@ type LockOptions struct {
 	// as done with [Lock.ReleaseWithExitCode], the lock is not granted for that round again. Calls for the round then
 	// fail with [ErrRoundDone], including those that are already waiting. The cluster retains the last 16 rounds of a
 	// lock for 400 days.
+	//
+	// Beta: rounds, and the fields from Round to Rerun, may change in a minor release.
 	Round       string
 	MaxAttempts int           // how many times the round may be attempted; zero means 1
 	NextRunIn   time.Duration // time until the next round is due; used only for display and alerts
@@ -107,6 +109,8 @@ type LeaseOptions struct {
 	// next, and standbys with equal priorities lead in order of arrival. The standby that has waited longest goes first
 	// once it has been passed over 8 times without a term of 10 minutes in between, or 100 times in total. A candidate
 	// never preempts the leader. Locks have no priorities, so LockAll returns [ErrInvalid] unless Priority is 0.
+	//
+	// Beta: priorities may change in a minor release.
 	Priority int
 }
 
@@ -163,6 +167,8 @@ func (l *Lock) ReleaseNotStarted(ctx context.Context) error {
 //
 // If the lock has already been lost, the work was probably interrupted. ReleaseWithExitCode then ignores code and
 // behaves like Release, so that the round is recorded as lost and not as done.
+//
+// Beta: rounds may change in a minor release.
 func (l *Lock) ReleaseWithExitCode(ctx context.Context, code uint8) error {
 	l.checkDeadline()
 	if errors.Is(l.errIfNotHeld(), ErrLost) {

@@ -121,6 +121,8 @@ func (a *Admin) Elections(ctx context.Context, o ListOptions) iter.Seq2[api.Elec
 
 // Rounds is like [Admin.Locks], but lists the locks that have rounds, whether or not they are in use. It ignores o.All.
 // The Round of a lock is nil until its first round starts.
+//
+// Beta: rounds may change in a minor release.
 func (a *Admin) Rounds(ctx context.Context, o ListOptions) iter.Seq2[api.Lock, error] {
 	o.All = false
 	return listAllPages(ctx, a, "/v1/rounds", o, func(p *api.LockList) ([]api.Lock, *string) { return p.Locks, p.Next })
@@ -129,12 +131,16 @@ func (a *Admin) Rounds(ctx context.Context, o ListOptions) iter.Seq2[api.Lock, e
 // ForgetRounds deletes the rounds and the schedule of a lock, so rounds that were done may run again. It returns 1, or
 // 0 if the lock has no rounds, which may be because an internal retry has already deleted them. Like
 // [Admin.ForceRelease], it requires administrator access.
+//
+// Beta: rounds may change in a minor release.
 func (a *Admin) ForgetRounds(ctx context.Context, name string) (forgotten int, err error) {
 	return a.forgetRounds(ctx, buildParams("name", name))
 }
 
 // ForgetRoundsWithPrefix is like [Admin.ForgetRounds] for all locks with a prefix, which must not be empty. It returns
 // the number of locks.
+//
+// Beta: rounds may change in a minor release.
 func (a *Admin) ForgetRoundsWithPrefix(ctx context.Context, prefix string) (forgotten int, err error) {
 	return a.forgetRounds(ctx, buildParams("prefix", prefix))
 }

@@ -41,6 +41,8 @@ type Transfer struct {
 // If the error matches [ErrTransferIncomplete], the leader was deposed. If it matches [client.ErrOutcomeUnknown], the
 // transfer may have started or even completed. After any other error nothing has changed: [client.ErrStaleToken] means
 // that the token is not the leader's, and a [client.Error] with the code no_successor that no standby is suitable.
+//
+// Beta: transfers may change in a minor release.
 func (a *Admin) TransferLeadership(ctx context.Context, election string, token uint64, to string) (Transfer, error) {
 	var result Transfer
 	path := resourcePath(client.KindElection, election, "/transfer")

@@ -10,6 +10,8 @@
 //
 // An [Elector] implements the Elector interface of gocron v2. For work that runs for the whole duration of a
 // leadership, use [client.Client.Campaign].
+//
+// Beta: this package may change in a minor release.
 package elector
 
 import (

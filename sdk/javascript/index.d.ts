@@ -90,7 +90,11 @@ export interface TryLockOptions extends LeaseOptions {
   limit?: number | undefined;
   /** Acquires the lock as a reader, together with any number of other readers. It cannot be combined with limit. */
   shared?: boolean | undefined;
-  /** Names one run of a recurring job, such as "2026-12-22". Once it is over, the lock is not granted for it again. */
+  /**
+   * Names one run of a recurring job, such as "2026-12-22". Once it is over, the lock is not granted for it again.
+   *
+   * Beta: rounds and their options may change in a minor release.
+   */
   round?: string | undefined;
   /** How many times the round may run until it succeeds. Default: 1. */
   maxAttempts?: number | undefined;
@@ -103,7 +107,11 @@ export interface TryLockOptions extends LeaseOptions {
 export interface LockOptions extends TryLockOptions, WaitOptions {}
 
 export interface CandidateOptions extends LeaseOptions {
-  /** From 0 to 1000. The candidate with the highest priority leads next, but never preempts a leader. Default: 0. */
+  /**
+   * From 0 to 1000. The candidate with the highest priority leads next, but never preempts a leader. Default: 0.
+   *
+   * Beta: priorities may change in a minor release.
+   */
   priority?: number | undefined;
 }
 

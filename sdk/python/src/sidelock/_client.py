@@ -108,6 +108,7 @@ class Client:
                 "max_hold_exceeded" and no longer renewed, so it expires within ttl unless it is released.
             round: The name of a scheduled run. The lock is granted only until that round is done,
                 which it is when a `with` block exits without an exception.
+                Beta: rounds and their options may change in a minor release.
             max_attempts: How many times the round may run until it succeeds. Defaults to 1.
             next_run_in: When the next round is due, for monitoring.
             job: Identifies the work, in up to 64 bytes. A request for the same round with another job
@@ -193,6 +194,7 @@ class Client:
         """Blocks until this process leads the election, and publishes value.
 
         The candidate with the highest priority, from 0 to 1000, leads next, but never preempts a leader.
+        Beta: priorities may change in a minor release.
         See lock for the other arguments.
         """
         owner = self._core.owner(owner)

@@ -4,6 +4,8 @@
     scheduler.add_job(send_report, "cron", hour=3, id="report")
 
 See docs/guides/python-schedulers.md for the guarantees.
+
+Beta: this module may change in a minor release.
 """
 
 from __future__ import annotations

@@ -223,6 +223,8 @@ public final class LockOptions {
         /**
          * Sets the priority of a candidate, from 0, the default, to 1000. The candidate with the highest priority
          * leads next, but never preempts a leader.
+         *
+         * <p>Beta: priorities may change in a minor release.
          */
         public Builder priority(int priority) {
             require(priority >= 0 && priority <= MAX_PRIORITY, "priority must be between 0 and 1000");
@@ -258,6 +260,8 @@ public final class LockOptions {
         /**
          * Names one run of a recurring job, such as "2026-12-22". The lock is not granted for that round again once
          * a holder has called {@link Grant#release(int) release(0)}, or its attempts are used up.
+         *
+         * <p>Beta: rounds and their options may change in a minor release.
          */
         public Builder round(String round) {
             require(!round.isEmpty(), "round must not be empty");
