@@ -34,6 +34,8 @@ func TestCrowd_BusyFollower_OtherKeyGetsEventsInTime(t *testing.T) {
 		{"large reads", (*busyFollower).largeReads},
 		{"slow queries", (*busyFollower).slowQueries},
 		{"renewals", (*busyFollower).renewals},
+		{"lock monitors", (*busyFollower).lockMonitors},
+		{"probes", (*busyFollower).probes},
 		{"pipelines", (*busyFollower).pipelines},
 		{"slow commands", (*busyFollower).slowCommands},
 		{"event streams", (*busyFollower).eventStreams},
@@ -58,11 +60,21 @@ func (c *busyFollower) largeWrites() crowd {
 	return repeat(c.writer, 8, put("/v1/kv/web/value", filler(lease.MaxLockValueBytes)))
 }
 
-// churn acquires and releases locks, which causes an event each.
+// churn causes events, by acquiring locks that soon expire.
 func (c *busyFollower) churn() crowd {
-	const lock = `"name":"web.churn.#","lease":"lease-of-the-busy-client"`
-	c.send(1, "web-0", always(post("/v1/leases", "ttl=1h&lease=lease-of-the-busy-client")))
-	return repeat(c.writer, 4, pipeline(200, `"op":"acquire",`+lock)+chunk(200, `"op":"release",`+lock)+lastChunk)
+	return repeat(c.writer, 2, pipeline(300, `"op":"acquire","name":"web.churn.#","mode":"shared","ttl":"1s"`)+lastChunk)
+}
+
+// probes have no key, and do not wait for their responses.
+func (c *busyFollower) probes() []crowd {
+	requests := strings.Repeat(strings.Replace(get("/livez"), connectionClose, "", 1), 2000) + get("/livez")
+	return []crowd{{Addr: c.follower.API, Clients: 1000, Request: requests}, c.largeWrites()}
+}
+
+// lockMonitors are essential requests with large responses.
+func (c *busyFollower) lockMonitors() []crowd {
+	c.send(1, "web-0", always(put("/v1/kv/web/value", filler(lease.MaxLockValueBytes))))
+	return []crowd{repeat(c.follower, 1200, get("/v1/kv/web/value?index=1&stale")), c.largeWrites()}
 }
 
 func (c *busyFollower) largeReads() []crowd {
