@@ -4,6 +4,7 @@ package hostile_test
 
 import (
 	"bufio"
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"slices"
@@ -19,9 +20,10 @@ import (
 
 // busyFollower is a cluster in which the key web-0 overloads one follower.
 type busyFollower struct {
-	eventCluster // sends requests to the writer
-	follower     *testcluster.Node
-	writer       *testcluster.Node // another voter
+	eventCluster    // sends requests to the writer
+	follower        *testcluster.Node
+	writer          *testcluster.Node // another voter
+	mayCloseStreams bool              // a node may close a stale stream, so that its client resumes on a better replica
 }
 
 // One key keeps a follower busy, and writes through another node. If the follower cannot keep up with the log, the delay
@@ -44,7 +46,7 @@ func TestCrowd_BusyFollower_OtherKeyGetsEventsInTime(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			cluster, follower, proxy := startClusterWithKeys(t)
 			writer := cluster.Nodes[slices.IndexFunc(cluster.Nodes, func(n *testcluster.Node) bool { return n != follower })]
-			c := &busyFollower{eventCluster{t, []*testcluster.Node{writer}}, follower, writer}
+			c := &busyFollower{eventCluster: eventCluster{t, []*testcluster.Node{writer}}, follower: follower, writer: writer}
 			c.checkUnderLoad(proxy, tt.crowds(c))
 		})
 	}
@@ -112,11 +114,13 @@ func (c *busyFollower) slowCommands() []crowd {
 }
 
 func (c *busyFollower) eventStreams() []crowd {
+	c.mayCloseStreams = true
 	return []crowd{repeat(c.follower, heavyClients, get("/v1/events")), c.churn(), c.largeWrites()}
 }
 
 // filteredStreams examine every event, and deliver none.
 func (c *busyFollower) filteredStreams() []crowd {
+	c.mayCloseStreams = true
 	return []crowd{repeat(c.follower, heavyClients, get("/v1/events?prefix=web.none")), c.churn(), c.largeWrites()}
 }
 
@@ -130,12 +134,7 @@ func (c *busyFollower) checkUnderLoad(proxy *testcluster.Node, crowds []crowd) {
 	t := c.t
 	c.send(1, "pay", always(post("/v1/leases", "ttl=1h&lease="+id)))
 	holder := &bystander{name: "renewal", addr: c.follower.API, request: withKey("pay", put("/v1/leases/"+id, ""))}
-	streams := map[string]*testcluster.Stream{}
-	for role, n := range map[string]*testcluster.Node{"follower": c.follower, "proxy": proxy} {
-		header := http.Header{"Authorization": {"Bearer pay" + keySuffix}}
-		streams[role] = n.OpenStream("GET", "/v1/events", header).WantStarted(t)
-		streams[role].Await(testenv.Timeout, "state")
-	}
+	streams := map[string]<-chan receivedEvent{"follower": c.watch(c.follower), "proxy": c.watch(proxy)}
 	for _, load := range crowds {
 		c.wantAccepted(load)
 	}
@@ -156,11 +155,11 @@ func (c *busyFollower) checkUnderLoad(proxy *testcluster.Node, crowds []crowd) {
 	for role, stream := range streams {
 		var slowest time.Duration
 		for range grants {
-			event := stream.Await(testenv.Timeout, "granted", "state")
+			event := c.next(stream)
 			if event.Event == "state" {
 				t.Fatalf("the %s skipped events, because a replica fell so far behind that it needed a snapshot", role)
 			}
-			slowest = max(slowest, event.ReceivedAt.Sub(grantedAt[event.Name]))
+			slowest = max(slowest, event.at.Sub(grantedAt[event.Name]))
 		}
 		testenv.CheckDuration(t, "the slowest event on the "+role, slowest, maxDelay)
 	}
@@ -178,4 +177,58 @@ func (c *busyFollower) wantAccepted(load crowd) {
 	if resp.StatusCode != http.StatusOK || strings.Contains(line, `"status":400`) {
 		c.t.Fatalf("%.60q: status %d: %s", load.Request, resp.StatusCode, line)
 	}
+}
+
+type receivedEvent struct {
+	ID, Event, Name string
+	at              time.Time
+}
+
+// watch returns the grants and states that the key pay receives from a node after its first state.
+func (c *busyFollower) watch(n *testcluster.Node) <-chan receivedEvent {
+	events := make(chan receivedEvent, 1000)
+	query := ""
+	stream := func() {
+		req, _ := http.NewRequestWithContext(c.t.Context(), "GET", "http://"+n.API+"/v1/events"+query, nil)
+		req.Header.Set("Authorization", "Bearer pay"+keySuffix)
+		resp, err := http.DefaultClient.Do(req)
+		if err != nil {
+			return
+		}
+		defer resp.Body.Close()
+		for in := json.NewDecoder(resp.Body); resp.StatusCode == http.StatusOK; {
+			var event receivedEvent
+			if in.Decode(&event) != nil {
+				return
+			}
+			query = "?after=" + event.ID
+			if event.Event == "granted" || event.Event == "state" {
+				event.at = time.Now()
+				events <- event
+			}
+		}
+	}
+	go func() {
+		defer close(events)
+		stream()
+		for c.mayCloseStreams && c.t.Context().Err() == nil {
+			<-time.After(checkInterval)
+			stream()
+		}
+	}()
+	c.next(events)
+	return events
+}
+
+func (c *busyFollower) next(events <-chan receivedEvent) receivedEvent {
+	select {
+	case event, open := <-events:
+		if open {
+			return event
+		}
+		c.t.Fatal("the stream was closed")
+	case <-time.After(testenv.Timeout):
+		c.t.Fatal("timed out waiting for an event")
+	}
+	return receivedEvent{}
 }
