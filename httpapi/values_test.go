@@ -3,6 +3,7 @@ package httpapi_test
 import (
 	"context"
 	"io"
+	"net/http"
 	"reflect"
 	"strings"
 	"testing"
@@ -118,7 +119,7 @@ func TestValue_Largest_IsStoredInEachEncoding(t *testing.T) {
 	}
 }
 
-// Values occupy memory until they are stored. Other large requests have a separate budget.
+// Values occupy memory until they are stored.
 func TestValue_ManyConcurrentWrites_DoNotStarveLocks(t *testing.T) {
 	openAPIChecker(t)
 	testManyValues(t, "/v1/values/a", "value=", 429)
@@ -148,8 +149,11 @@ func testManyValues(t *testing.T, path, parameter string, rejectStatus int) {
 			t.Errorf("%s: %d of %d values were rejected, want all but %d", path, rejected, cap(codes), share)
 		}
 		large := formRequest("POST", "/v1/locks/b", "metadata.k="+strings.Repeat("x", 4000)+strings.Repeat("&", 1000))
-		if resp := doRequest(t, h, large); resp.StatusCode != 201 {
-			t.Errorf("an acquire: %d", resp.StatusCode)
+		large.RemoteAddr = "192.0.2.99:1" // another caller
+		for _, r := range []*http.Request{large, formRequest("POST", "/v1/locks/b", "ttl=1m")} {
+			if resp := doRequest(t, h, r); resp.StatusCode != 201 {
+				t.Errorf("an acquire from %s: %d", r.RemoteAddr, resp.StatusCode)
+			}
 		}
 		close(goOn)
 		got := map[int]int{}
