@@ -4,7 +4,6 @@ import (
 	"context"
 	"net/http"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sidelock/sidelock/httpapi"
@@ -61,19 +60,4 @@ func TestLeaseRequest_OutlivesItsClient(t *testing.T) {
 		doRequest(t, h, formRequest(method, "/v1/leases/"+clientLeaseID, "").WithContext(client))
 		node.lastCommand(t)
 	}
-}
-
-func TestAdmit_ThrottledRenewal_WaitsWithItsSlot(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		node := newFakeNode()
-		node.lagging.Store(true)
-		s := newSharedSidecar(t, node, 0)
-		for range 200 { // exceeds the throttle's burst
-			go s.do(greedyKey, formRequest("PUT", "/v1/leases/"+clientLeaseID, ""))
-		}
-		synctest.Wait()
-		if s.api.BudgetUsage()["requests"]["team"] == 0 {
-			t.Error("the throttled renewals have no slots")
-		}
-	})
 }

@@ -62,52 +62,6 @@ func TestThrottle_KeyExceedsRate_KeepsItsLocksAndDelaysNoOtherKey(t *testing.T) 
 	})
 }
 
-func TestThrottle_FloodOfRenewals_DelaysOnlyItsKeyAndRejectsNone(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s, _ := newLaggingSidecar(t)
-		const renewal = "/v1/locks/team-a?lease=lease-of-the-greedy-key"
-		start := time.Now()
-		s.flood(500, greedyKey, "PUT", renewal)
-		s.wantServedAtOnce(victimKey, formRequest("PUT", renewal, ""))
-		s.wantServedAtOnce(greedyKey, formRequest("GET", "/v1/locks/team-a", ""))
-		w := s.do(greedyKey, formRequest("PUT", renewal, ""))
-		if took := time.Since(start); w.Code != http.StatusOK || took < 100*time.Millisecond || took > 200*time.Millisecond {
-			t.Errorf("got status %d after %v, want 200 after 100 to 200 ms", w.Code, took)
-		}
-	})
-}
-
-func TestThrottle_FloodOfConsulMonitors_DelaysEachByAtMostOneSecond(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s, _ := newLaggingSidecar(t)
-		const monitor = "/v1/kv/team-a/0?consistent"
-		for range 300 { // the responses take three seconds' worth of bytes
-			s.flood(1, greedyKey, "GET", monitor)
-		}
-		start := time.Now()
-		if w := s.do(greedyKey, formRequest("GET", monitor, "")); w.Code != http.StatusOK || time.Since(start) != time.Second {
-			t.Errorf("got status %d after %v, want 200 after 1s", w.Code, time.Since(start))
-		}
-	})
-}
-
-func TestThrottle_Pipeline_LimitsLinesAndBytes(t *testing.T) {
-	for name, body := range map[string]string{ // each takes an eighth of a second
-		"lines": strings.Repeat(`{"id":1,"op":"keepalive"}`+"\n", 500),
-		"bytes": strings.Repeat(`{"id":1,`+strings.Repeat(" ", 8<<10)+`"op":"keepalive"}`+"\n", 64),
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			s, _ := newLaggingSidecar(t)
-			r := httptest.NewRequest("POST", "http://localhost/v1/pipeline", strings.NewReader(body))
-			start := time.Now()
-			s.handler.ServeHTTP(fullDuplexWriter{writeObserver{httptest.NewRecorder(), func(int) {}}}, withKey(r, greedyKey))
-			if took := time.Since(start); took < 100*time.Millisecond || took > 200*time.Millisecond {
-				t.Errorf("%s: the pipeline took %v, want 100 to 200 ms", name, took)
-			}
-		})
-	}
-}
-
 func TestThrottle_ReplicaCatchesUp_EndsGradually(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, node := newLaggingSidecar(t)

@@ -53,8 +53,7 @@ type Controller struct {
 	headers       *budget.Budget // bytes of large request headers, until the request completes
 	responses     *budget.Budget // bytes of large responses and frames, while clients receive them
 
-	throttle       LagThrottle
-	holderThrottle LagThrottle // separate, so that reads and events cannot delay renewals
+	throttle LagThrottle
 
 	config Config
 	all    []*budget.Budget
@@ -66,10 +65,9 @@ func NewController(config Config) *Controller {
 		return LagThrottle{isLagging: config.IsReplicaLagging, keyring: config.Keys, rate: rate}
 	}
 	c := &Controller{
-		config:         config,
-		throttle:       newThrottle(ordinaryRate),
-		holderThrottle: newThrottle(holderRate),
-		EventThrottle:  newThrottle(ordinaryRate),
+		config:        config,
+		throttle:      newThrottle(ordinaryRate),
+		EventThrottle: newThrottle(ordinaryRate),
 	}
 	connections := config.ConnectionLimit
 	add := func(one *budget.Budget) *budget.Budget {

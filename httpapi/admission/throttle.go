@@ -21,8 +21,6 @@ type throttleRate struct {
 
 var (
 	ordinaryRate = throttleRate{requests: 500, bytes: 2 << 20}
-	// holderRate lets a key resume its whole share of MaxPipelineHolds in less than a third of the default TTL.
-	holderRate = throttleRate{requests: 4000, bytes: 4 << 20}
 )
 
 const (
@@ -148,7 +146,7 @@ func (b *tokenBucket) charge(cost time.Duration) {
 // Throttle makes an ordinary request wait for the [LagThrottle], and rejects it after [budget.ReserveTimeout].
 func (t *Ticket) Throttle(ctx context.Context) *apierr.Problem {
 	throttle := &t.controller.throttle
-	if throttle.bucket(t.caller) == nil || t.cost == CostScrape || t.cost.usesHolderThrottle() {
+	if throttle.bucket(t.caller) == nil || !t.cost.isThrottled() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, budget.ReserveTimeout)
@@ -159,30 +157,14 @@ func (t *Ticket) Throttle(ctx context.Context) *apierr.Problem {
 	return t.Reject(replicaLagBudget, raftnode.CodeOverloaded)
 }
 
-// ThrottleHolder delays a request that may keep a lock, but never rejects it. It must be called after
-// [Ticket.Admit], whose slots limit how many large responses a caller gets before the first is charged.
-func (t *Ticket) ThrottleHolder(ctx context.Context) {
-	throttle := &t.controller.holderThrottle
-	if throttle.bucket(t.caller) == nil || !t.cost.usesHolderThrottle() {
-		return
-	}
-	if t.cost == CostLockMonitor { // its client must not miss a real loss
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, maxWaitWhenOverloaded)
-		defer cancel()
-	}
-	throttle.Wait(ctx, t.caller)
-}
-
-// ChargeThrottle charges a request or response body to the throttle that applies to the request.
+// ChargeThrottle makes the caller's later requests wait for a request or response body of the given size.
 func (t *Ticket) ChargeThrottle(size int) {
-	if c := t.controller; c.holderThrottle.bucket(t.caller) != nil && t.cost.usesHolderThrottle() {
-		c.holderThrottle.ChargeBytes(t.caller, size)
-	} else {
-		c.throttle.ChargeBytes(t.caller, size)
+	if t.cost.isThrottled() {
+		t.controller.throttle.ChargeBytes(t.caller, size)
 	}
 }
 
-func (c Cost) usesHolderThrottle() bool {
-	return c.Class() == budget.Essential || c == CostHold || c == CostPipeline
+// isThrottled exempts holds and pipelines, which may be resuming, and the scrapes that reveal the lag.
+func (c Cost) isThrottled() bool {
+	return c.Class() == budget.Ordinary && c != CostHold && c != CostPipeline && c != CostScrape
 }

@@ -14,7 +14,7 @@ import (
 
 // Ticket decides whether one request is admitted, and holds its reservations.
 //
-// A request calls ChargeHeaders and Throttle before it reads its body, Admit and ThrottleHolder afterward, and Release
+// A request calls ChargeHeaders and Throttle before it reads its body, Admit afterward, and Release
 // when it is over. Methods that store a reservation in the ticket must be called by the request's own goroutine. The
 // others are safe for concurrent use. A rejection has the code too_many_requests or overloaded.
 type Ticket struct {

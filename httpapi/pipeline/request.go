@@ -226,7 +226,6 @@ func (p *pipeline) readRequests(body io.Reader) error {
 				p.markAbandoned(late.RequestID)
 			}
 		} else if len(line) > 0 {
-			p.caller.Ticket.ThrottleHolder(p.ctx)
 			p.caller.Ticket.ChargeThrottle(len(line))
 			stopped = !p.startRequest(count, line, tooLong)
 		}
