@@ -42,7 +42,6 @@ type Controller struct {
 	PipelineResumes *budget.Budget // bytes of the commands that resume them
 
 	UpstreamDials UpstreamDials
-	EventThrottle LagThrottle // separate, so that a key's event streams cannot starve its requests
 	Garbage       limits.GarbageLimiter
 
 	requests      *budget.Budget // requests in progress, including streams
@@ -65,9 +64,8 @@ func NewController(config Config) *Controller {
 		return LagThrottle{isLagging: config.IsReplicaLagging, keyring: config.Keys, rate: rate}
 	}
 	c := &Controller{
-		config:        config,
-		throttle:      newThrottle(ordinaryRate),
-		EventThrottle: newThrottle(ordinaryRate),
+		config:   config,
+		throttle: newThrottle(ordinaryRate),
 	}
 	connections := config.ConnectionLimit
 	add := func(one *budget.Budget) *budget.Budget {
