@@ -177,6 +177,7 @@ linters:
             - github.com/sidelock/sidelock/internal/budget$
             - github.com/sidelock/sidelock/lease$
             - github.com/sidelock/sidelock/raftnode$
+            - golang.org/x/time/rate$
         httpapi/apierr:
           files: ["${config-path}/httpapi/apierr/*.go"]
           allow:

@@ -62,25 +62,15 @@ func TestThrottle_KeyExceedsRate_KeepsItsLocksAndDelaysNoOtherKey(t *testing.T) 
 	})
 }
 
-func TestThrottle_ReplicaCatchesUp_EndsGradually(t *testing.T) {
+func TestThrottle_ReplicaCatchesUp_ReleasesWaitingRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, node := newLaggingSidecar(t)
-		timeReads := func() time.Duration {
-			start := time.Now()
-			for range 24 {
-				s.do(greedyKey, formRequest("GET", "/v1/values/team-a%2F0", ""))
-			}
-			return time.Since(start)
-		}
-		lagging := timeReads()
+		s.flood(1100, greedyKey, "GET", "/v1/locks/team-a") // more than two seconds' worth
 		node.lagging.Store(false)
-		time.Sleep(2 * time.Second)
-		if took := timeReads(); took < lagging/3 || took > lagging/2 {
-			t.Errorf("the reads took %v after 2 s, want about half of %v", took, lagging)
-		}
-		time.Sleep(8 * time.Second)
-		if took := timeReads(); took > 0 {
-			t.Errorf("the reads still took %v after 10 s", took)
+		s.wantServedAtOnce(greedyKey, formRequest("GET", "/v1/locks/team-a", ""))
+		time.Sleep(time.Minute)
+		if _, rejected := s.rejected.Load("requests_during_replica_lag team"); rejected {
+			t.Error("a request was rejected after the replica had caught up")
 		}
 	})
 }

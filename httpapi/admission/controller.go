@@ -9,6 +9,7 @@ import (
 	"context"
 	"log/slog"
 	"runtime"
+	"sync"
 
 	"github.com/sidelock/sidelock/httpapi/keys"
 	"github.com/sidelock/sidelock/httpapi/limits"
@@ -52,7 +53,7 @@ type Controller struct {
 	headers       *budget.Budget // bytes of large request headers, until the request completes
 	responses     *budget.Budget // bytes of large responses and frames, while clients receive them
 
-	throttle LagThrottle
+	throttles sync.Map // from the budget.Caller of a key to its *keyThrottle
 
 	config Config
 	all    []*budget.Budget
@@ -60,13 +61,7 @@ type Controller struct {
 
 // NewController returns a Controller with nothing reserved.
 func NewController(config Config) *Controller {
-	newThrottle := func(rate throttleRate) LagThrottle {
-		return LagThrottle{isLagging: config.IsReplicaLagging, keyring: config.Keys, rate: rate}
-	}
-	c := &Controller{
-		config:   config,
-		throttle: newThrottle(ordinaryRate),
-	}
+	c := &Controller{config: config}
 	connections := config.ConnectionLimit
 	add := func(one *budget.Budget) *budget.Budget {
 		c.all = append(c.all, one)
