@@ -173,7 +173,6 @@ linters:
             - github.com/sidelock/sidelock/api$
             - github.com/sidelock/sidelock/httpapi/apierr$
             - github.com/sidelock/sidelock/httpapi/keys$
-            - github.com/sidelock/sidelock/httpapi/limits$
             - github.com/sidelock/sidelock/internal/budget$
             - github.com/sidelock/sidelock/lease$
             - github.com/sidelock/sidelock/raftnode$

@@ -12,7 +12,6 @@ import (
 	"sync"
 
 	"github.com/sidelock/sidelock/httpapi/keys"
-	"github.com/sidelock/sidelock/httpapi/limits"
 	"github.com/sidelock/sidelock/internal/budget"
 )
 
@@ -43,7 +42,6 @@ type Controller struct {
 	PipelineResumes *budget.Budget // bytes of the commands that resume them
 
 	UpstreamDials UpstreamDials
-	Garbage       limits.GarbageLimiter
 
 	requests      *budget.Budget // requests in progress, including streams
 	streams       *budget.Budget // hold streams, event streams and pipelines
