@@ -29,7 +29,6 @@ type fsm struct {
 	commandApplied   Broadcast     // notified after lastCommandIndex has advanced
 	nextDeadlineTime atomic.Int64  // the earliest pending deadline, in cluster time; 0 if there is none
 	nextCleanupTime  atomic.Int64  // when retained data next expires, in cluster time; 0 if there is none
-	lastApplyTime    atomic.Int64  // how long the last entry took to apply
 	leaderTerm       atomic.Uint64 // the term in which this node is serving as leader, or 0
 
 	lastApplied atomic.Pointer[rafttransport.EntryID] // the last command applied, or the snapshot from which raft started
@@ -125,14 +124,12 @@ func (f *fsm) Apply(l *raft.Log) any {
 	}
 	f.lastApplied.Store(&rafttransport.EntryID{Index: l.Index, Term: l.Term})
 	f.mu.Lock()
-	start := time.Now()
 	results, events := f.state.Apply(l.Index, l.Term, entry)
 	f.feed.Add(l.Index, events)
 	f.updateLockFreeFields() // after feed.Add, so that the events are available once the new index is visible
 	if f.testHooks.AfterApply != nil {
 		f.testHooks.AfterApply(l, f.state)
 	}
-	f.lastApplyTime.Store(int64(time.Since(start)))
 	f.mu.Unlock()
 	f.commandApplied.NotifyAll()
 	now := f.bootClock()

@@ -232,18 +232,16 @@ func (l *LeaderTerm) proposeBatch(batch []*Proposal) {
 	l.deliveryWG.Add(1)
 	go func() {
 		defer l.deliveryWG.Done()
-		l.deliverResults(batch, future, start)
+		l.deliverResults(batch, future)
 		l.recorder.RecordBatchSize(len(batch))
 		l.recorder.RecordCommitDuration(time.Since(start).Seconds())
 	}()
 }
 
 // deliverResults waits for an entry to be applied and passes each command's result to its proposal.
-func (l *LeaderTerm) deliverResults(batch []*Proposal, future raft.ApplyFuture, proposedAt time.Time) {
+func (l *LeaderTerm) deliverResults(batch []*Proposal, future raft.ApplyFuture) {
 	err := failOnShutdown(future, l.stopped).Error() // if the term stops first, the outcome is unknown
 	l.Instance.entryInFlightSince.Store(nil)
-	applyTime := time.Duration(l.fsm.lastApplyTime.Load())
-	l.queue.adaptBatchLimit(time.Since(proposedAt)-applyTime, applyTime)
 	<-l.inFlightSem
 	var results []lease.Result
 	if err == nil {

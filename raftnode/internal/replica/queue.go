@@ -6,7 +6,6 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/sidelock/sidelock/internal/budget"
 	"github.com/sidelock/sidelock/lease"
@@ -90,7 +89,6 @@ type Queue struct {
 	mu               sync.Mutex
 	proposals        []*Proposal
 	largeWrites      largeWriteQueue
-	batchLimit       int // maximum number of commands in the next batch; see adaptBatchLimit
 	closeErr         error
 	ready            Notifier
 	targetLen        int      // queue length that the last NotifyAtLen call asked for
@@ -103,7 +101,6 @@ func NewQueue() *Queue {
 		slots:            budget.NewSlotsWithOverdraft("commands", maxQueuedCommands, budget.DefaultOverdraft(maxQueuedCommands)),
 		largeWriteMemory: budget.New("large_writes", maxLargeWriteQueueBytes),
 		largeWrites:      largeWriteQueue{countByLock: map[string]int{}},
-		batchLimit:       maxBatchCommands,
 		ready:            NewNotifier(),
 	}
 }
@@ -192,7 +189,7 @@ func (q *Queue) TakeBatch() []*Proposal {
 		bytes += len(p.Command)
 	}
 	for _, p := range q.proposals {
-		if len(batch) >= min(q.batchLimit, maxBatchCommands-len(bulk)) ||
+		if len(batch) >= maxBatchCommands-len(bulk) ||
 			len(batch)+len(bulk) > 0 && bytes+len(p.Command) > maxBatchBytes {
 			break
 		}
@@ -248,26 +245,6 @@ func (q *Queue) Close(err error) {
 		if p.dequeue() {
 			p.OnResult(lease.Result{}, err)
 		}
-	}
-}
-
-const (
-	minBatchCommands = 32                   // the lowest limit on the number of commands in one log entry
-	slowApplyTime    = 5 * time.Millisecond // an entry that is applied faster never lowers that limit
-)
-
-// adaptBatchLimit shrinks later batches if an entry took longer to apply than to commit, and otherwise lets them grow.
-//
-// Some commands cost many times as much as others. Full batches of those would make other callers wait long for their
-// turn. They would also keep the leader's state machine busy without a break, so that a follower with slightly less CPU
-// time could never catch up.
-func (q *Queue) adaptBatchLimit(commitTime, applyTime time.Duration) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if applyTime > max(commitTime, slowApplyTime) {
-		q.batchLimit = max(q.batchLimit/2, minBatchCommands)
-	} else {
-		q.batchLimit = min(q.batchLimit+q.batchLimit/8, maxBatchCommands)
 	}
 }
 
