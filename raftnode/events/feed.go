@@ -31,8 +31,6 @@ const (
 	filteredEventsPerPositionUpdate = minRetainedEvents / 4
 	// number of subscribers that may filter, decode and encode events at a time
 	maxReaders = 4
-	// a subscriber yields the processor after it has examined this many events in one read
-	minEventsToYield = 1024
 )
 
 // These are the names of a feed's limits in metrics.

@@ -3,10 +3,6 @@ package events
 import (
 	"context"
 	"errors"
-	"runtime"
-	"slices"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -87,38 +83,6 @@ func TestSubscription_CallerHasManyBusyReaders_OnlyItsOwnWait(t *testing.T) {
 			t.Errorf("another caller got %+v, %v", d, err)
 		}
 	})
-}
-
-// Unless busy readers fill their share, they all wait in the run queue, where no other caller can overtake them.
-func TestSubscription_LongReadsOnOneProcessor_WaitForTheBudget(t *testing.T) {
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
-	var f Feed
-	f.Add(1, append(slices.Repeat([]lease.Event{grantedEvent("other")}, minEventsToYield), grantedEvent("last")))
-	ctx := budget.WithCaller(t.Context(), "greedy")
-	for name, read := range map[string]func(*subscription){
-		"Next":      func(s *subscription) { _, _ = s.Next(ctx) },
-		"ReadAhead": func(s *subscription) { s.readAheadOnce(ctx) },
-	} {
-		var shareFilled atomic.Bool
-		filter := Filter{Prefix: "last", AllowsName: func(string) bool {
-			if f.readers.Used() == maxReaders*3/4 {
-				shareFilled.Store(true)
-			}
-			return true
-		}}
-		var readers sync.WaitGroup
-		for range 50 {
-			s := f.Subscribe(&fakeReplica{}, &ID{}, filter).(*subscription)
-			readers.Go(func() {
-				read(s)
-				s.Release()
-			})
-		}
-		readers.Wait()
-		if !shareFilled.Load() {
-			t.Errorf("%s: the readers never had to wait for the budget", name)
-		}
-	}
 }
 
 func TestFeed_ExcludedEvents_AreSkippedWithoutLockOrAllocation(t *testing.T) {

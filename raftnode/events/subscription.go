@@ -3,7 +3,6 @@ package events
 import (
 	"context"
 	"errors"
-	"runtime"
 	"strings"
 	"sync"
 	"time"
@@ -126,8 +125,7 @@ func (s *subscription) Next(ctx context.Context) (Delivery, error) {
 			return Delivery{}, ctx.Err()
 		}
 		updated := s.feed.updates.Changed()
-		d, examined, err := s.readEvents()
-		yieldAfterLongRead(examined)
+		d, err := s.readEvents()
 		if d != nil {
 			return *d, nil
 		}
@@ -151,48 +149,37 @@ func (s *subscription) Next(ctx context.Context) (Delivery, error) {
 
 // readEvents reads one batch and advances the subscription. It returns nil if there is nothing to deliver, and sets
 // needsSnapshot if the state was replaced.
-func (s *subscription) readEvents() (d *Delivery, examined int, err error) {
+func (s *subscription) readEvents() (*Delivery, error) {
 	committed := s.replica.LastCaughtUp()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.backlog) > 0 {
 		events := s.popBacklogLocked()
 		s.position = events[len(events)-1].ID
-		return &Delivery{Events: events, Position: s.position}, 0, nil
+		return &Delivery{Events: events, Position: s.position}, nil
 	}
 	events, next, position, status := s.feed.readBatch(s.cursor, s.filter)
 	switch status {
 	case readStateReplaced:
 		s.needsSnapshot = true
-		return nil, 0, nil
+		return nil, nil
 	case readTooSlow:
-		return nil, 0, ErrTooSlow
+		return nil, ErrTooSlow
 	}
-	examined = s.advanceLocked(next)
+	s.advanceLocked(next)
 	s.position = position
 	s.updateCaughtUpAtLocked(committed)
 	if len(events) == 0 && s.filteredSinceDelivery < filteredEventsPerPositionUpdate {
-		return nil, examined, nil
+		return nil, nil
 	}
 	s.filteredSinceDelivery = 0
-	return &Delivery{Events: events, Position: position}, examined, nil
+	return &Delivery{Events: events, Position: position}, nil
 }
 
-// advanceLocked moves the cursor forward, and returns the number of events that it has passed.
-func (s *subscription) advanceLocked(next cursor) int {
-	examined := int(next.nextSeq - s.cursor.nextSeq)
-	s.filteredSinceDelivery += examined
+// advanceLocked moves the cursor forward.
+func (s *subscription) advanceLocked(next cursor) {
+	s.filteredSinceDelivery += int(next.nextSeq - s.cursor.nextSeq)
 	s.cursor = next
-	return examined
-}
-
-// yieldAfterLongRead must be called with a reader slot. With few processors, the slots would never all be taken, because
-// a read does not block. Yielding makes busy subscribers wait for the budget, instead of in the run queue ahead of all
-// other goroutines.
-func yieldAfterLongRead(examined int) {
-	if examined >= minEventsToYield {
-		runtime.Gosched()
-	}
 }
 
 // takeSnapshot waits until the caller may use a snapshot. It then atomically captures the whole state and the position
@@ -299,23 +286,21 @@ func (s *subscription) readAheadOnce(ctx context.Context) bool {
 		return false
 	}
 	defer slot.Release()
-	examined, more := s.extendBacklog(caller)
-	yieldAfterLongRead(examined)
-	return more
+	return s.extendBacklog(caller)
 }
 
 // extendBacklog adds the next batch to the backlog. If the batch exceeds the caller's share, the cursor stays, and
 // Next can still read the batch until the feed evicts it.
-func (s *subscription) extendBacklog(caller budget.Caller) (examined int, more bool) {
+func (s *subscription) extendBacklog(caller budget.Caller) (more bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.needsSnapshot {
-		return 0, false
+		return false
 	}
 	end, _ := s.feed.endCursor()
 	matched, next, _, status := s.feed.scan(nil, s.cursor, s.filter)
 	if status != readOK {
-		return 0, false // Next gets the same status after the backlog
+		return false // Next gets the same status after the backlog
 	}
 	if len(matched) > 0 {
 		size := int(unsafe.Sizeof(backlogBatch{}) + unsafe.Sizeof(budget.Reservation{}))
@@ -324,11 +309,12 @@ func (s *subscription) extendBacklog(caller budget.Caller) (examined int, more b
 		}
 		memory := s.feed.backlogs.TryReserve(caller, size)
 		if memory == nil {
-			return 0, false
+			return false
 		}
 		s.backlog = append(s.backlog, backlogBatch{matched, memory})
 	}
-	return s.advanceLocked(next), next.nextSeq < end.nextSeq
+	s.advanceLocked(next)
+	return next.nextSeq < end.nextSeq
 }
 
 // popBacklogLocked removes the oldest batch from the backlog and returns its events.
