@@ -153,11 +153,11 @@ func (c *TLSConn) reportHandshakeFailure(err error) {
 // keeps the buffer of the largest handshake message.
 const maxHandshakeBytes = maxClientChainBytes + 8<<10
 
-// maxYieldingHandshakes is like httpapi's maxYielding, for the handshakes of one listener. One source address gets two.
+// maxYieldingHandshakes is like admission's maxYielding, for the handshakes of one listener. One source address gets two.
 const maxYieldingHandshakes = 3
 
 // awaitHandshakeTurn shares the CPU time for handshakes by source address. Without it, thousands of public-key operations
-// would precede heartbeats and renewals in the run queue; see budgets.yield in package httpapi.
+// would precede heartbeats and renewals in the run queue, and TestCrowd_ReconnectWithTLS_OtherKeyKeepsHolds fails.
 func (l closeTrackingListener) awaitHandshakeTurn(source netip.Addr) {
 	if fair, ok := l.Listener.(*limits.FairListener); ok {
 		resume := fair.Pause(source) // or Accept would wait behind this source, and delay the others

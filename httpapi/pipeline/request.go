@@ -27,6 +27,7 @@ const (
 	// maxLineBytes is the maximum size of one pipelined request.
 	maxLineBytes = 16 << 10
 	// A pipeline yields the CPU to other goroutines whenever it has read this many bytes, with a minimum for each line.
+	// Without the yield, TestCrowd_BusyFollower_OtherKeyGetsEventsInTime/pipelines fails.
 	bytesPerYield        = 4 << 10
 	minYieldBytesPerLine = bytesPerYield / 16
 )

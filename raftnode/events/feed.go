@@ -29,7 +29,8 @@ const (
 	maxBatchBytes = 16 << 10
 	// after this many filtered-out events, a subscriber is sent its position
 	filteredEventsPerPositionUpdate = minRetainedEvents / 4
-	// number of subscribers that may filter, decode and encode events at a time
+	// number of subscribers that may filter, decode and encode events at a time; without a limit,
+	// TestCrowd_BusyFollower_OtherKeyGetsEventsInTime/event_streams fails
 	maxReaders = 4
 )
 

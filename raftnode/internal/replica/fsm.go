@@ -344,7 +344,8 @@ const (
 	// maxRunningQueries is the number of queries that may hold or wait for the state's lock. Each log entry waits for all of
 	// them, and even a query with a small result can take milliseconds.
 	maxRunningQueries = 8
-	// minQueryTimeToYield is how long a query must take to yield the processor afterward.
+	// minQueryTimeToYield is how long a query must take to yield the processor afterward. Without the yield,
+	// TestCrowd_BusyFollower_OtherKeyGetsEventsInTime/slow_queries fails.
 	minQueryTimeToYield = 100 * time.Microsecond
 )
 
