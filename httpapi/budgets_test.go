@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -358,5 +359,17 @@ func TestBudgets_ConsulLockMonitor_SendsEssentialQueries(t *testing.T) {
 			}), 0)
 			s.wantServedAtOnce(greedyKey, formRequest("GET", "/v1/kv/team-a/0"+query, ""))
 		})
+	}
+}
+
+func TestBudgets_AreDocumented(t *testing.T) {
+	page, err := os.ReadFile("../docs/operations/planning.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name := range newAPI(httpapi.Config{Node: nodeWithFeed()}).BudgetUsage() {
+		if !strings.Contains(string(page), "| `"+name+"` |") {
+			t.Errorf("the table of budgets has no row for %s", name)
+		}
 	}
 }
