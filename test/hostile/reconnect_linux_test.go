@@ -143,6 +143,7 @@ func startHolder(t *testing.T, url string, locks int) *holder {
 					t.Error(err)
 					return
 				}
+				grant.Detach()
 				context.AfterFunc(grant.Context(), func() { h.lost.Add(1) })
 			}
 		})
