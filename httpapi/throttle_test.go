@@ -100,3 +100,52 @@ func TestThrottle_SingleKey_DoesNotApply(t *testing.T) {
 		}
 	})
 }
+
+func TestThrottle_EventsExceedRate_OnlyTheirKeyWaits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := nodeWithFeed()
+		s := newSharedSidecar(t, node, 0)
+		reading := make(chan struct{})
+		close(reading)
+		greedy := s.stallEvents(greedyKey, "/v1/events", reading)
+		victim := s.stallEvents(victimKey, "/v1/events?prefix=pay", reading)
+		wantEvents := func(w *httptest.ResponseRecorder, want int) {
+			t.Helper()
+			if got := strings.Count(w.Body.String(), `"granted"`); got != want {
+				t.Errorf("got %d events, want %d", got, want)
+			}
+		}
+		node.lagging.Store(true)
+		for i := range uint64(2) {
+			node.feed.Add(i+1, []lease.Event{
+				{Type: lease.EventGranted, Kind: lease.KindElection, Name: "team-a", ClaimValue: strings.Repeat("v", 1<<19)},
+				{Type: lease.EventGranted, Kind: lease.KindLock, Name: "pay"},
+			})
+			synctest.Wait()
+		}
+		wantEvents(greedy, 1)
+		wantEvents(victim, 2)
+		node.lagging.Store(true) // the stream loads this, which orders its next write after the reads above
+		time.Sleep(time.Second)
+		synctest.Wait()
+		wantEvents(greedy, 2)
+	})
+}
+
+func TestThrottle_EventsExceedRate_TheirKeyCanStillAcquire(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := nodeWithFeed()
+		s := newSharedSidecar(t, node, 0)
+		reading := make(chan struct{})
+		close(reading)
+		for range 10 {
+			s.stallEvents(victimKey, "/v1/events", reading)
+		}
+		node.lagging.Store(true)
+		node.feed.Add(1, []lease.Event{
+			{Type: lease.EventGranted, Kind: lease.KindElection, Name: "pay", ClaimValue: strings.Repeat("v", 1<<19)},
+		})
+		synctest.Wait()
+		s.wantServedAtOnce(victimKey, formRequest("POST", "/v1/locks/pay", ""))
+	})
+}

@@ -51,7 +51,7 @@ type Controller struct {
 	headers       *budget.Budget // bytes of large request headers, until the request completes
 	responses     *budget.Budget // bytes of large responses and frames, while clients receive them
 
-	throttles sync.Map // from the budget.Caller of a key to its *keyThrottle
+	throttles sync.Map // from throttleID to *keyThrottle
 
 	config Config
 	all    []*budget.Budget

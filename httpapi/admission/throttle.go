@@ -32,15 +32,22 @@ type keyThrottle struct {
 	turn    chan struct{} // only one request has a reservation, so that the others also wait for debt that arises later
 }
 
+// throttleID gives a key's event streams their own bucket, so that they cannot starve its requests.
+type throttleID struct {
+	caller budget.Caller
+	events bool
+}
+
 // throttle returns nil if the request is not being throttled. A single key never is, because there is no other to protect.
 func (t *Ticket) throttle() *keyThrottle {
 	c := t.controller
 	if t.caller.KeyName() == "" || !t.cost.isThrottled() || c.config.Keys.Len() == 1 || !c.config.IsReplicaLagging() {
 		return nil
 	}
-	k, ok := c.throttles.Load(t.caller)
+	id := throttleID{t.caller, t.cost == CostEventStream}
+	k, ok := c.throttles.Load(id)
 	if !ok {
-		k, _ = c.throttles.LoadOrStore(t.caller, &keyThrottle{
+		k, _ = c.throttles.LoadOrStore(id, &keyThrottle{
 			limiter: rate.NewLimiter(throttledBytesPerSecond, throttleBurstBytes),
 			turn:    make(chan struct{}, 1),
 		})
@@ -57,17 +64,27 @@ func (t *Ticket) Throttle(ctx context.Context) *apierr.Problem {
 	ctx, cancel := context.WithTimeout(ctx, budget.ReserveTimeout)
 	defer cancel()
 	if !k.wait(ctx, t.controller.config.IsReplicaLagging) {
-		<-ctx.Done() // the limiter fails early, which would only speed up a retry storm
 		return t.Reject(replicaLagBudget, raftnode.CodeOverloaded)
 	}
 	return nil
+}
+
+// ThrottleFrame delays the next frame of an event stream while the replica lags. It returns false if ctx is done first.
+// Without it, TestCrowd_BusyFollower_OtherKeyGetsEventsInTime/event_streams fails in some runs.
+func (t *Ticket) ThrottleFrame(ctx context.Context) bool {
+	k := t.throttle()
+	return k == nil || k.wait(ctx, t.controller.config.IsReplicaLagging)
 }
 
 func (k *keyThrottle) wait(ctx context.Context, isLagging func() bool) bool {
 	select {
 	case k.turn <- struct{}{}:
 		defer func() { <-k.turn }()
-		return !isLagging() || k.limiter.WaitN(ctx, throttledRequestBytes) == nil
+		if !isLagging() || k.limiter.WaitN(ctx, throttledRequestBytes) == nil {
+			return true
+		}
+		<-ctx.Done() // the limiter fails early, which would only speed up a retry storm
+		return false
 	case <-ctx.Done():
 		return false
 	}
