@@ -518,6 +518,9 @@ func TestLeave_LastVoter_WaitsForDisconnectedMember(t *testing.T) {
 		if err := last.runningNode().Leave(timeoutCtx(15 * time.Second)); err != nil {
 			t.Error(err)
 		}
+		if c, _ := last.runningNode().replica.Instance().Configuration(); replica.CountVoters(c) != 1 {
+			t.Errorf("got configuration %+v, want the last voter to stay in it", c)
+		}
 		last.kill()
 		if err := <-left; err != nil {
 			t.Error(err)
@@ -590,17 +593,6 @@ func TestLeave_LastVoter_WaitsForRestartingNonVoter(t *testing.T) {
 	}, func(tc *testCluster) {
 		tc.timing = LANTiming
 		tc.configure = func(c *Config) { c.MaxVoters, c.NonVoters, c.Ephemeral = 3, 2, true }
-	})
-}
-
-func TestLeave_OnlyVoter_StaysInConfiguration(t *testing.T) {
-	runCluster(t, 1, func(tc *testCluster) {
-		if err := tc.hosts[0].runningNode().Leave(timeoutCtx(5 * time.Second)); err != nil {
-			t.Error(err)
-		}
-		if c, _ := tc.hosts[0].runningNode().replica.Instance().Configuration(); replica.CountVoters(c) != 1 {
-			t.Errorf("%+v", c)
-		}
 	})
 }
 

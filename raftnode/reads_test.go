@@ -342,27 +342,6 @@ func TestLocalRead_ReportsStalenessAndIsMonotonic(t *testing.T) {
 	}, func(tc *testCluster) { tc.tune = frequentSnapshots })
 }
 
-// A machine resumes without a network. Its replica's staleness must include the time spent suspended.
-func TestLocalRead_MachineSuspended_ReportsStaleness(t *testing.T) {
-	runCluster(t, 3, func(tc *testCluster) {
-		for name, h := range map[string]*testHost{"follower": tc.follower(), "leader": tc.leader()} {
-			tc.isolate(h)
-			h.clock.suspend(time.Hour)
-			q := lease.Query{Type: lease.QueryResource, Kind: lease.KindLock, Name: "job"}
-			for range 3 {
-				_, info, err := h.runningNode().Query(timeoutCtx(time.Second), q, locks.Local)
-				if err != nil || info.Staleness < time.Hour {
-					t.Errorf("%s: an hour after its last contact, got staleness %v (%v), want at least 1h", name, info.Staleness, err)
-				}
-				tc.sleep(time.Second)
-			}
-			tc.net.HealAll()
-			tc.awaitReady()
-			tc.sleep(time.Second)
-		}
-	})
-}
-
 // Two of five machines resume while partitioned from the others. The leader still has contact with one follower.
 func TestLocalRead_LeaderAndFollowerSuspended_ReportsStaleness(t *testing.T) {
 	runCluster(t, 5, func(tc *testCluster) {

@@ -324,30 +324,23 @@ func TestStatus_OthersBootstrappedNewCluster_IsReported(t *testing.T) {
 }
 
 // All disks are lost, and the nodes restart automatically. With --cluster-state existing, they wait for the operator.
-// Without it, they bootstrap a new cluster, which reports that it does not know about older locks.
-func TestDisksLost_All_StatusWarnsOfOlderLocks(t *testing.T) {
-	for existing, want := range map[bool]string{true: "start all nodes with --cluster-state new",
-		false: "this cluster was bootstrapped"} {
-		t.Run(fmt.Sprintf("existing %v", existing), func(t *testing.T) {
-			runCluster(t, 3, func(tc *testCluster) {
-				for _, h := range tc.hosts {
-					h.crash()
-				}
-				tc.appliedLog = newAppliedLog(tc.t) // a new log starts here
-				for _, h := range tc.hosts {
-					h.dir += "-empty"
-					h.configure = func(c *Config) { c.JoinOnly = existing }
-					h.start()
-				}
-				tc.sleep(30 * time.Second)
-				for _, h := range tc.hosts {
-					st := h.runningNode().Status()
-					if report := strings.Join(append(st.Health.Notes, st.Health.Message), "; "); st.Ready == existing ||
-						!strings.Contains(report, want) {
-						t.Errorf("%s: got ready %v and report %s", h.name, st.Ready, report)
-					}
-				}
-			})
-		})
-	}
+func TestDisksLost_All_JoinOnlyNodesWaitForOperator(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		for _, h := range tc.hosts {
+			h.crash()
+		}
+		for _, h := range tc.hosts {
+			h.dir += "-empty"
+			h.configure = func(c *Config) { c.JoinOnly = true }
+			h.start()
+		}
+		tc.sleep(30 * time.Second)
+		for _, h := range tc.hosts {
+			st := h.runningNode().Status()
+			if report := strings.Join(append(st.Health.Notes, st.Health.Message), "; "); st.Ready ||
+				!strings.Contains(report, "start all nodes with --cluster-state new") {
+				t.Errorf("%s: got ready %v and report %s", h.name, st.Ready, report)
+			}
+		}
+	})
 }

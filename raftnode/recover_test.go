@@ -219,49 +219,6 @@ func TestRecover_NothingToRecover_IsRejected(t *testing.T) {
 	})
 }
 
-// addMemberOffline adds a member to the configuration in a stopped node's log.
-func addMemberOffline(t *testing.T, dir string) {
-	t.Helper()
-	d, err := store.OpenOffline(dir, store.Options{Fatal: func(err error) { t.Error(err) }})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer d.Close()
-	term, index, err := d.LastTermAndIndex()
-	if err != nil {
-		t.Fatal(err)
-	}
-	logs, _, _ := d.RaftStores()
-	id := raft.ServerID(d.NodeID())
-	both := raft.Configuration{Servers: []raft.Server{{ID: id, Address: raft.ServerAddress(id)},
-		{ID: "n_other", Address: "n_other"}}}
-	if err := logs.StoreLog(&raft.Log{Index: index + 1, Term: term, Type: raft.LogConfiguration,
-		Data: raft.EncodeConfiguration(both)}); err != nil {
-		t.Fatal(err)
-	}
-}
-
-// Each recovery gets its own cluster ID and token floor.
-func TestRecover_Twice_RaisesTokensAgain(t *testing.T) {
-	runCluster(t, 3, func(tc *testCluster) {
-		survivor, _ := tc.loseQuorum()
-		_, first := survivor.mustRecover()
-		// A single-node cluster has lost no members, so pretend that it had added one, which is now lost too.
-		addMemberOffline(t, survivor.dir)
-		tc.sleep(time.Minute)
-		s, second := survivor.mustRecover()
-		if second.TokenFloor < first.TokenFloor+lease.Token(time.Minute.Microseconds()) ||
-			!slices.Equal(s.PreviousClusterIDs, []string{first.OldClusterID}) || second.OldClusterID != first.ClusterID {
-			t.Errorf("first %+v, second %+v, shown %+v", first, second, s)
-		}
-		survivor.start()
-		tc.eventually(5*time.Second, "a Raft leader of one", func() bool { return tc.leader() == survivor })
-		if got := survivor.runningNode().self.ReplacedClusterIDs(); !slices.Equal(got, []string{first.ClusterID, first.OldClusterID}) {
-			t.Errorf("ancestors %v", got)
-		}
-	})
-}
-
 // addTestMachineToJoinList restarts all nodes so that they also look for peers at the test machine's address.
 func (tc *testCluster) addTestMachineToJoinList() {
 	for _, h := range tc.hosts {
@@ -361,7 +318,7 @@ func (tc *testCluster) oldCluster(survivor *testHost) *testCluster {
 }
 
 // A member that joined after one recovery is later recovered itself. It still lists the first cluster as replaced.
-func TestRecover_LaterMember_ListsAllReplacedClusters(t *testing.T) {
+func TestRecover_LaterMember_RaisesTokensAndListsReplacedClusters(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
 		survivor, _ := tc.loseQuorum()
 		_, first := survivor.mustRecover()
@@ -374,7 +331,12 @@ func TestRecover_LaterMember_ListsAllReplacedClusters(t *testing.T) {
 		for _, h := range tc.hosts {
 			h.crash()
 		}
-		_, second := last.mustRecover()
+		tc.sleep(time.Minute)
+		s, second := last.mustRecover()
+		if second.TokenFloor < first.TokenFloor+lease.Token(time.Minute.Microseconds()) ||
+			!slices.Equal(s.PreviousClusterIDs, []string{first.OldClusterID}) || second.OldClusterID != first.ClusterID {
+			t.Errorf("first %+v, second %+v, shown %+v", first, second, s)
+		}
 		last.start()
 		tc.eventually(10*time.Second, "a Raft leader of one", func() bool { return tc.leader() == last })
 		want := []string{second.OldClusterID, first.OldClusterID}

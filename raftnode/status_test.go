@@ -225,17 +225,6 @@ func TestStatus_ValuesFull_IsReportedOnceByEveryNode(t *testing.T) {
 	}, withThreeVoters(0))
 }
 
-func TestStatus_MemberUnreachable_RaisesAlarmOnRaftLeader(t *testing.T) {
-	runCluster(t, 3, func(tc *testCluster) {
-		leader := tc.leader().runningNode()
-		isRaised := func() bool { return alarm.Contains(leader.Status().Alarms, alarm.MemberUnhealthy) }
-		tc.isolate(tc.follower())
-		tc.eventually(10*time.Second, "the alarm", isRaised)
-		tc.net.HealAll()
-		tc.eventually(time.Minute, "the alarm to clear", func() bool { return !isRaised() })
-	})
-}
-
 func TestStatus_JoinFileMissing_RaisesAlarmUntilItExists(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
 		h, file := tc.follower(), filepath.Join(tc.root, "peers")
@@ -303,11 +292,16 @@ func TestStatus_LimitReached_ReportsFull(t *testing.T) {
 func TestStatus_FlappingLink_IsReported(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
 		leader, other := tc.leader(), tc.follower()
+		isRaised := func() bool { return hasAlarm(leader.runningNode(), alarm.MemberUnhealthy) }
 		for range 3 {
 			tc.net.Partition(other.name, leader.name)
-			tc.eventually(10*time.Second, "the loss is noticed", func() bool { return leader.runningNode().Status().HealthyVoters == 2 })
+			tc.eventually(10*time.Second, "the loss raises the alarm", func() bool {
+				return leader.runningNode().Status().HealthyVoters == 2 && isRaised()
+			})
 			tc.net.HealAll()
-			tc.eventually(10*time.Second, "it is back", func() bool { return leader.runningNode().Status().HealthyVoters == 3 })
+			tc.eventually(10*time.Second, "its return clears the alarm", func() bool {
+				return leader.runningNode().Status().HealthyVoters == 3 && !isRaised()
+			})
 		}
 		want := other.name + " became unreachable 3 times in the last 15 minutes; fix the network between " + other.name + " and " + leader.name
 		for _, h := range tc.hosts {
