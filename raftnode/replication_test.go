@@ -464,6 +464,27 @@ func TestBackpressure_ForwardedQueries_AreChargedToTheirCaller(t *testing.T) {
 	}
 }
 
+func TestBackpressure_LeaderHasSlowReadersWithoutKeys_ServesOtherNodes(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		value := &lease.LockValueWrite{Data: strings.Repeat("v", lease.MaxLockValueBytes)}
+		tc.mustSubmit(tc.leader(), lease.Command{Op: lease.OpStoreLockValue, Name: "v", NewLockValue: value})
+		reads := tc.leader().runningNode().ReadBudget()
+		var readers sync.WaitGroup
+		defer readers.Wait()
+		for range 10 {
+			readers.Go(func() {
+				defer reads.Await(timeoutCtx(time.Minute), budget.Local, reads.Limit()/2).Release()
+				time.Sleep(budget.SlowClientTimeout)
+			})
+		}
+		tc.sleep(100 * time.Millisecond)
+		q := lease.Query{Type: lease.QueryResource, Kind: lease.KindLock, Name: "v", WithLockValues: true}
+		if _, _, err := tc.follower().runningNode().Query(timeoutCtx(time.Minute), q, locks.Linearizable); err != nil {
+			t.Errorf("a large read through a follower: %v", err)
+		}
+	})
+}
+
 func TestIsReplicaLagging_SlowFollower_IsTrueUntilItCatchesUp(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
 		follower := tc.follower()

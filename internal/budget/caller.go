@@ -7,7 +7,7 @@ import (
 )
 
 // Caller identifies whom a request is charged to. It is the name of an API key, one of the constants below, or the
-// result of [CallerAt]. It has the same meaning on every node, and is shorter than 256 bytes.
+// result of [CallerAt] or [RenewerOf]. It has the same meaning on every node, and is shorter than 256 bytes.
 type Caller string
 
 // The callers that are not API keys. The name of a key cannot be empty or start with "@".
@@ -19,10 +19,13 @@ const (
 	Anonymous Caller = "@anonymous"
 	// Admin is every client of the admin socket.
 	Admin Caller = "@admin"
-	// Renewer is the part of each node that renews its holds and waiters. No client controls its rate, and it must not
-	// wait behind their requests.
-	Renewer Caller = "@renewer"
+	// OtherNodes is the Local of all other nodes, in a budget that it shares with the Local of this one.
+	OtherNodes Caller = "@nodes"
 )
+
+// RenewerOf returns the caller with which nodes renew the holds and waiters of an API key, whose name may be empty. These
+// renewals must wait neither behind the key's requests, nor behind those for another key that has leaked its holds.
+func RenewerOf(keyName string) Caller { return Caller("@renewer:" + keyName) }
 
 // CallerAt returns the caller for a remote client of an API that requires no keys.
 func CallerAt(addr netip.Addr) Caller {

@@ -98,7 +98,7 @@ func TestRenewer_OneKeyIsSlow_RenewsOtherKeyOnTime(t *testing.T) {
 		if got := renewals.Load(); got != 4 {
 			t.Errorf("the other key's hold was renewed %d times, want 4", got)
 		}
-		if got, _ := recorder.callers.Load(lease.OpKeepAlive); got != budget.Renewer {
+		if got, _ := recorder.callers.Load(lease.OpKeepAlive); got != budget.Caller("@renewer:other") {
 			t.Errorf("its last renewal was charged to %q", got)
 		}
 	})

@@ -176,7 +176,7 @@ func (r *renewer) remove(l *trackedLease) {
 
 // run renews a group's leases until none are left or the node closes.
 func (r *renewer) run(g *renewalGroup) {
-	ctx := budget.WithCaller(r.service.ctx, budget.Renewer)
+	ctx := budget.WithCaller(r.service.ctx, budget.RenewerOf(g.key))
 	ticker := time.NewTicker(renewCheckInterval)
 	defer ticker.Stop()
 	for !r.removeIfEmpty(g) {

@@ -182,7 +182,7 @@ func (c *serverConn) sendCommandResult(id uint64, caller budget.Caller, res *lea
 		c.respond(id, encoded, err)
 		return
 	}
-	memory := c.Reads.ForceReserve(caller, len(encoded))
+	memory := c.Reads.ForceReserve(callerForReads(caller), len(encoded))
 	c.writer.sendResult(caller, resultFrame{id: id, payload: encoded, dequeued: memory.Release, ofCommand: true})
 }
 
@@ -286,12 +286,21 @@ func (c *serverConn) evaluateQuery(caller budget.Caller, q lease.Query, from rep
 	if result, err = read.Query(caller, small); !result.TooLarge || small.MaxBytes == q.MaxBytes {
 		return result, nil, err
 	}
-	memory = c.Reads.Reserve(c.ctx, caller, 2*expectedBytes) // for the result and its encoding
+	memory = c.Reads.Reserve(c.ctx, callerForReads(caller), 2*expectedBytes) // for the result and its encoding
 	if memory == nil {
 		return result, nil, replica.ErrQueueFull
 	}
 	result, err = read.Query(caller, q)
 	return result, memory, err
+}
+
+// callerForReads returns whom a forwarded result is charged to. The requests of one caller wait in order, so a faulty
+// client without a key on the leader's host would otherwise block the large reads of all other hosts.
+func callerForReads(c budget.Caller) budget.Caller {
+	if c == budget.Local {
+		return budget.OtherNodes
+	}
+	return c
 }
 
 // handleWatch registers a watch and responds when the watched state changes. The watch stays registered until
