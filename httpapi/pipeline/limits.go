@@ -14,8 +14,9 @@ const (
 	// MaxRunning is the number of non-blocking requests of each group that one pipeline may
 	// have in progress.
 	MaxRunning = 512
-	// maxRunningAboveShare replaces MaxRunning for rejections and other requests without a command, if their caller gets
-	// no slot. Writing their responses one by one would delay the renewals behind them.
+	// maxRunningAboveShare replaces MaxRunning while the caller exceeds its share, so that one stalled pipeline cannot take
+	// the whole overdraft. Requests without a command get this limit even without a slot, because writing their responses
+	// one by one would delay the renewals behind them.
 	maxRunningAboveShare = 16
 )
 
@@ -54,6 +55,8 @@ func (p *pipeline) acquireRunningSlot(pr *request, group operationGroup) (prob *
 	limit := MaxRunning
 	if slot == nil {
 		limit = 1
+	} else if slot.IsOverdraft() {
+		limit = maxRunningAboveShare
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()

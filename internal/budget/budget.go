@@ -426,6 +426,9 @@ func (b *Budget) TryOverdraw(c Caller, size int) *Reservation {
 	return &Reservation{budget: b, account: a, size: size, overdrawn: true}
 }
 
+// IsOverdraft reports whether r, which must not be nil, is from [Budget.TryOverdraw].
+func (r *Reservation) IsOverdraft() bool { return r.overdrawn }
+
 // maxShare returns what c may reserve if there is no other caller.
 func (b *Budget) maxShare(c Caller) int {
 	if c == Local {
