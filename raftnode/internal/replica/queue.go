@@ -294,10 +294,10 @@ func QueueOptionsFor(c *lease.Command) QueueOptions {
 	return r
 }
 
-// largeWriteQueue holds writes of large values, so that they do not delay lock operations. It also holds later commands
-// for the same locks, which must stay behind those writes. Callers take turns in it. Each log entry carries at
-// most one large value. While ordinary commands are waiting, this queue is skipped for up to maxLargeWriteSkips entries
-// in a row.
+// largeWriteQueue holds writes of large values and deletions of rounds, so that they do not delay lock operations. It also
+// holds later commands for the locks of those values, which must stay behind them. Callers take turns in it. Each log entry
+// carries at most one large write. While other commands are waiting, this queue is skipped for up to maxLargeWriteSkips
+// entries in a row.
 type largeWriteQueue struct {
 	proposals    []*Proposal
 	countByLock  map[string]int // number of queued commands per lock; later ones must queue behind them
