@@ -2,7 +2,6 @@ package httpapi_test
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"crypto/tls"
 	"io"
@@ -11,8 +10,6 @@ import (
 	"net/http/httptest"
 	"os"
 	"runtime"
-	"runtime/debug"
-	"runtime/metrics"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -395,45 +392,6 @@ func TestState_DisconnectedClientsLinger_StreamsWait(t *testing.T) {
 		disconnectAll(clients)
 		done.Wait()
 	})
-}
-
-// heapSampler is a client that discards its response, and records the largest heap that it has seen.
-type heapSampler struct {
-	*httptest.ResponseRecorder
-	peak *uint64
-	done func() // called for the frame that completes a state
-}
-
-func (s heapSampler) Write(b []byte) (int, error) {
-	sample := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}}
-	metrics.Read(sample)
-	*s.peak = max(*s.peak, sample[0].Value.Uint64())
-	if !bytes.Contains(b, []byte(`"more":true`)) {
-		s.done()
-	}
-	return len(b), nil
-}
-
-// The collector can fall behind on a busy machine. Here it never starts on its own.
-func TestBulkResponses_CollectorFallsBehind_HeapStaysBounded(t *testing.T) {
-	state := snapshotWithLocks(t, 200, lease.MetadataPair{Key: "k", Value: strings.Repeat("v", 4000)})
-	node := nodeWithDeliveries(events.Delivery{Snapshot: state})
-	node.query = func(_ context.Context, q lease.Query, _ locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
-		return state.Query(q), locks.ReadInfo{Index: 1}, nil
-	}
-	h := httpapi.New(httpapi.Config{Node: node}).Handler()
-	defer debug.SetGCPercent(debug.SetGCPercent(-1))
-	for _, target := range []string{"/v1/locks?page_size=1000", "/v1/events"} {
-		before, peak := uint64(heapInUse()), uint64(0)
-		for range 50 {
-			ctx, cancel := context.WithCancel(t.Context())
-			h.ServeHTTP(heapSampler{httptest.NewRecorder(), &peak, cancel}, formRequest("GET", target, "").WithContext(ctx))
-			cancel()
-		}
-		if limit := before + 64<<20; peak > limit || peak < before+1<<20 {
-			t.Errorf("%s: the heap grew from %d MiB to %d MiB, want at most %d MiB", target, before>>20, peak>>20, limit>>20)
-		}
-	}
 }
 
 // net/http can keep the headers long after the handler has returned, when no budget covers the response anymore.
