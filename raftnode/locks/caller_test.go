@@ -143,3 +143,29 @@ func TestIsLeader_ProxyWithManyLeaderships_LimitsWatchesPerCaller(t *testing.T) 
 		}
 	})
 }
+
+// overloadedOnce rejects its first query.
+type overloadedOnce struct {
+	*fakeCluster
+	rejected bool
+}
+
+func (o *overloadedOnce) ReadLinearizable(ctx context.Context, q lease.Query) (lease.QueryResult, error) {
+	if !o.rejected {
+		o.rejected = true
+		return lease.QueryResult{}, replica.ErrQueueFull
+	}
+	return o.fakeCluster.ReadLinearizable(ctx, q)
+}
+
+func TestQuery_LeaderOverloaded_RetriesOnlyEssentialQueries(t *testing.T) {
+	for _, class := range []budget.Class{budget.Ordinary, budget.Essential} {
+		withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
+			s.cfg.State = &overloadedOnce{fakeCluster: g}
+			q := lease.Query{Type: lease.QueryResource, Kind: lease.KindLock, Name: "a"}
+			if _, _, err := s.Query(budget.WithClass(t.Context(), class), q, Linearizable); (err == nil) != (class == budget.Essential) {
+				t.Errorf("class %d: got error %v", class, err)
+			}
+		})
+	}
+}

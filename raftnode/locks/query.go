@@ -48,8 +48,7 @@ func (s *Service) Query(ctx context.Context, q lease.Query, c Consistency) (leas
 		if err == nil {
 			return a, ReadInfo{Index: a.Index, SentAt: sentAt}, nil
 		}
-		// Renewing a Consul session and resuming a hold both read a lease, so overload must not fail that query.
-		if ctx.Err() != nil || errors.Is(err, replica.ErrQueueFull) && q.Type != lease.QueryLease {
+		if ctx.Err() != nil || errors.Is(err, replica.ErrQueueFull) && budget.ClassFrom(ctx) == budget.Ordinary {
 			return lease.QueryResult{}, ReadInfo{}, t.toCallerError(err)
 		}
 		t.lastErr = err

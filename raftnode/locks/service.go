@@ -187,6 +187,7 @@ func (s *Service) hasClaim(ctx context.Context, c *lease.Command) bool {
 	if c.Op != lease.OpAcquire || c.SpecifiedFields&lease.FieldLease == 0 {
 		return false
 	}
+	ctx = budget.WithClass(ctx, budget.ClassOf(lease.OpResume))
 	a, _, err := s.Query(ctx, lease.Query{Type: lease.QueryLease, Lease: c.Lease, Kind: c.Kind, Name: c.Name}, Linearizable)
 	return err == nil && a.Lease != nil && len(a.Lease.Claims) > 0
 }
