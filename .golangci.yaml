@@ -369,6 +369,9 @@ linters:
         internal/store/wal:
           files: ["${config-path}/internal/store/wal/*.go"]
           allow: [$gostd, github.com/hashicorp/raft$]
+        internal/budget:
+          files: ["${config-path}/internal/budget/*.go"]
+          allow: [$gostd, github.com/sidelock/sidelock/lease$]
         internal/bootstrap:
           files: ["${config-path}/internal/bootstrap/*.go"]
           allow:
@@ -426,8 +429,11 @@ linters:
         test/support/pipelinecall:
           files: ["${config-path}/test/support/pipelinecall/*.go"]
           allow: [$gostd, github.com/sidelock/sidelock/api$]
+        test/lint:
+          files: ["${config-path}/test/lint/*.go"]
+          allow: [$gostd, github.com/sidelock/sidelock/test/support/testenv$]
         test/standard-library-only:
-          files: ["${config-path}/test/lint/*.go", "${config-path}/test/support/history/*.go"]
+          files: ["${config-path}/test/support/history/*.go"]
           allow: [$gostd]
         test:
           files:
@@ -465,7 +471,7 @@ linters:
             - "!${config-path}/httpapi/{admission,apierr,bind,clientconn,consul,convert,keys,limits,pipeline,service}/*.go"
             - "!${config-path}/raftnode/{events,locks}/*.go"
             - "!${config-path}/raftnode/internal/{clusterview,forward,health,membership,recovery,replica,splitbrain}/*.go"
-            - "!${config-path}/internal/{bootstrap,peer,peer/mtls,probe,rafttransport,store,store/wal,timerslack}/*.go"
+            - "!${config-path}/internal/{bootstrap,budget,peer,peer/mtls,probe,rafttransport,store,store/wal,timerslack}/*.go"
           allow: [$gostd]
 
     forbidigo:

@@ -3,6 +3,8 @@ package lint
 import (
 	"os/exec"
 	"testing"
+
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // Readers cannot look up a bare issue number. Another project's issue is cited with a link or as "owner/repo #N",
@@ -15,6 +17,6 @@ func TestTrackedFiles_CiteNoBareIssueNumbers(t *testing.T) {
 	if err == nil {
 		t.Errorf("give the reason or cite an ADR instead of an issue number:\n%s", matches)
 	} else if cmd.ProcessState.ExitCode() != 1 {
-		t.Skipf("requires a Git checkout: %v", err)
+		testenv.Unavailable(t, "requires a Git checkout: %v", err)
 	}
 }

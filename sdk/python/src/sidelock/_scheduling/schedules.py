@@ -76,7 +76,7 @@ class Schedule(abc.ABC):
         return None if none_follows(at - within - 1) else _bisect(at - within - 1, at, none_follows)
 
     def max_jitter(self, tick: int) -> float:
-        """Returns the longest delay of a tick. It ends before the next tick, so that latest_tick can undo it."""
+        """Returns the longest delay of a tick. It stays short of the next tick, so that latest_tick can undo it."""
         return min(self.jitter, self.end - tick, (self.next_tick(tick) or math.inf) - tick - 1)
 
     def tick_id(self, tick: int) -> int:
