@@ -10,6 +10,7 @@ import math
 import time
 from collections.abc import Callable
 from datetime import datetime, timedelta, timezone, tzinfo
+from typing import Any
 
 from .._errors import InvalidRequestError
 
@@ -108,12 +109,10 @@ class CronSchedule(Schedule):
     a replica's previous tick. An hourly schedule follows the clock. In any other, a skipped time is due
     when the clocks change, and a repeated time is due only the first time.
 
-    next_wall_time returns the first match after a wall-clock time. Both are expressed as if they were UTC.
+    next_wall_time returns the first match after a wall-clock time, or None. Both are expressed as if they were UTC.
     """
 
-    def __init__(
-        self, fields: str, zone: tzinfo, next_wall_time: Callable[[datetime], datetime | None], *, hourly: bool
-    ) -> None:
+    def __init__(self, fields: str, zone: tzinfo, next_wall_time: Callable[[datetime], Any], *, hourly: bool) -> None:
         self._zone = zone
         self._next_wall_time = next_wall_time
         self._hourly = hourly
