@@ -3,9 +3,7 @@
     scheduler = sidelock.apscheduler.BackgroundScheduler(prefix="shop", timezone="UTC")
     scheduler.add_job(send_report, "cron", hour=3, id="report")
 
-See docs/guides/python-schedulers.md for the guarantees.
-
-Beta: this module may change in a minor release.
+See docs/guides/python-schedulers.md for the guarantees. Beta: this module may change in a minor release.
 """
 
 from __future__ import annotations

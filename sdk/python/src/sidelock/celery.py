@@ -2,9 +2,7 @@
 
     celery -A shop beat --scheduler sidelock.celery:Scheduler
 
-See docs/guides/python-schedulers.md for the guarantees.
-
-Beta: this module may change in a minor release.
+See docs/guides/python-schedulers.md for the guarantees. Beta: this module may change in a minor release.
 """
 
 from __future__ import annotations
