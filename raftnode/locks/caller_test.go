@@ -2,7 +2,9 @@ package locks
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -165,6 +167,40 @@ func TestQuery_LeaderOverloaded_RetriesOnlyEssentialQueries(t *testing.T) {
 			q := lease.Query{Type: lease.QueryResource, Kind: lease.KindLock, Name: "a"}
 			if _, _, err := s.Query(budget.WithClass(t.Context(), class), q, Linearizable); (err == nil) != (class == budget.Essential) {
 				t.Errorf("class %d: got error %v", class, err)
+			}
+		})
+	}
+}
+
+// overloadedLeader rejects every command and query.
+type overloadedLeader struct{ *fakeCluster }
+
+func (overloadedLeader) Propose(string, *replica.Proposal, replica.QueueOptions) error {
+	return replica.ErrQueueFull
+}
+
+func (overloadedLeader) ReadLinearizable(context.Context, lease.Query) (lease.QueryResult, error) {
+	return lease.QueryResult{}, replica.ErrQueueFull
+}
+
+func TestEssentialRequest_LeaderStaysOverloaded_ErrorNamesOverload(t *testing.T) {
+	for name, request := range map[string]func(*Service, context.Context) error{
+		"query": (*Service).VerifyLeader,
+		"release": func(s *Service, ctx context.Context) error {
+			_, err := s.Do(ctx, lease.Command{Op: lease.OpRelease, Kind: lease.KindLock, Name: "a", Lease: "a"})
+			return err
+		},
+	} {
+		withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
+			if _, err := s.Do(t.Context(), acquireCmd(lease.KindLock, "a", "a")); err != nil {
+				t.Fatal(err)
+			}
+			s.cfg.State = overloadedLeader{g}
+			ctx, cancel := context.WithTimeout(budget.WithClass(t.Context(), budget.Essential), time.Second)
+			defer cancel()
+			err := request(s, ctx)
+			if e, ok := errors.AsType[*replica.Error](err); !ok || e.Code != replica.CodeNoLeader || !strings.Contains(e.Detail, "overloaded") {
+				t.Errorf("%s: got %v, want no_leader with a detail that names the overload", name, err)
 			}
 		})
 	}

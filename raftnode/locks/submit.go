@@ -221,6 +221,12 @@ func (r *retrier) toCallerError(err error) error {
 		return replicaErr
 	case errors.Is(err, replica.ErrClosing):
 		return replica.NewDrainingError(err)
+	case errors.Is(r.lastErr, replica.ErrQueueFull): // retried until the deadline; the API has no 429 for renewals and releases
+		return &replica.Error{
+			Code:   replica.CodeNoLeader,
+			Detail: "the Raft leader is overloaded and did not accept the request in time; retry shortly",
+			Err:    errors.Join(err, r.lastErr),
+		}
 	case errors.Is(err, replica.ErrQueueFull):
 		return &replica.Error{
 			Code:   replica.CodeOverloaded,

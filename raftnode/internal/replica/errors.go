@@ -12,7 +12,7 @@ import (
 // Error codes for replication failures, in addition to the codes of package lease. All except CodeOutcomeUnknown
 // guarantee that the request had no effect.
 const (
-	CodeNoLeader       lease.Code = "no_leader"       // there is no leader, or it is unreachable
+	CodeNoLeader       lease.Code = "no_leader"       // no leader accepted the request in time
 	CodeNoQuorum       lease.Code = "no_quorum"       // the leader could not verify its leadership
 	CodeNodeNotReady   lease.Code = "not_ready"       // this node has not joined or caught up
 	CodeOverloaded     lease.Code = "overloaded"      // a bounded queue is full
