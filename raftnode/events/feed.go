@@ -30,7 +30,7 @@ const (
 	// after this many filtered-out events, a subscriber is sent its position
 	filteredEventsPerPositionUpdate = minRetainedEvents / 4
 	// number of subscribers that may filter, decode and encode events at a time; without a limit,
-	// TestCrowd_BusyFollower_OtherKeyGetsEventsInTime/event_streams fails
+	// TestCrowd_BusyStreamsOnLeader_OtherKeyGetsEventsInTime fails
 	maxReaders = 4
 )
 

@@ -18,10 +18,10 @@ import (
 	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
-// busyFollower is a cluster in which the key web-0 overloads one follower.
-type busyFollower struct {
+// busyCluster is a cluster in which the key web-0 overloads one voter.
+type busyCluster struct {
 	eventCluster    // sends requests to the writer
-	follower        *testcluster.Node
+	busy            *testcluster.Node
 	writer          *testcluster.Node // another voter
 	mayCloseStreams bool              // a node may close a stale stream, so that its client resumes on a better replica
 }
@@ -31,25 +31,34 @@ type busyFollower struct {
 func TestCrowd_BusyFollower_OtherKeyGetsEventsInTime(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
-		crowds func(*busyFollower) []crowd
+		crowds func(*busyCluster) []crowd
 	}{
-		{"large reads", (*busyFollower).largeReads},
-		{"slow queries", (*busyFollower).slowQueries},
-		{"renewals", (*busyFollower).renewals},
-		{"lock monitors", (*busyFollower).lockMonitors},
-		{"probes", (*busyFollower).probes},
-		{"pipelines", (*busyFollower).pipelines},
-		{"slow commands", (*busyFollower).slowCommands},
-		{"event streams", (*busyFollower).eventStreams},
-		{"filtered streams", (*busyFollower).filteredStreams},
+		{"large reads", (*busyCluster).largeReads},
+		{"slow queries", (*busyCluster).slowQueries},
+		{"renewals", (*busyCluster).renewals},
+		{"lock monitors", (*busyCluster).lockMonitors},
+		{"probes", (*busyCluster).probes},
+		{"pipelines", (*busyCluster).pipelines},
+		{"slow commands", (*busyCluster).slowCommands},
+		{"event streams", (*busyCluster).eventStreams},
+		{"filtered streams", (*busyCluster).filteredStreams},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			cluster, follower, proxy := startClusterWithKeys(t)
 			writer := cluster.Nodes[slices.IndexFunc(cluster.Nodes, func(n *testcluster.Node) bool { return n != follower })]
-			c := &busyFollower{eventCluster: eventCluster{t, []*testcluster.Node{writer}}, follower: follower, writer: writer}
-			c.checkUnderLoad(proxy, tt.crowds(c))
+			c := &busyCluster{eventCluster: eventCluster{t, []*testcluster.Node{writer}}, busy: follower, writer: writer}
+			c.checkUnderLoad(proxy, tt.crowds(c), 5*time.Second)
 		})
 	}
+}
+
+// The Raft leader never lags, so it throttles nothing, and its events do not have to wait for replication.
+func TestCrowd_BusyStreamsOnLeader_OtherKeyGetsEventsInTime(t *testing.T) {
+	cluster, follower, proxy := startClusterWithKeys(t)
+	name := follower.AdminRequest("GET", "/v1/cluster").Body.RaftLeader.Name
+	leader := cluster.Nodes[slices.IndexFunc(cluster.Nodes, func(n *testcluster.Node) bool { return n.Name == name })]
+	c := &busyCluster{eventCluster: eventCluster{t, []*testcluster.Node{follower}}, busy: leader, writer: follower, mayCloseStreams: true}
+	c.checkUnderLoad(proxy, []crowd{repeat(leader, heavyClients, get("/v1/events")), c.churn(16)}, time.Second)
 }
 
 // repeat returns clients of the key web-0 that keep sending a request on one connection each.
@@ -58,83 +67,83 @@ func repeat(n *testcluster.Node, clients int, request string) crowd {
 	return crowd{Addr: n.API, Clients: clients, Request: request, Repeat: true}
 }
 
-func (c *busyFollower) largeWrites() crowd {
+func (c *busyCluster) largeWrites() crowd {
 	return repeat(c.writer, 8, put("/v1/kv/web/value", filler(lease.MaxLockValueBytes)))
 }
 
 // churn causes events, by acquiring locks that soon expire.
-func (c *busyFollower) churn() crowd {
-	return repeat(c.writer, 2, pipeline(300, `"op":"acquire","name":"web.churn.#","mode":"shared","ttl":"1s"`)+lastChunk)
+func (c *busyCluster) churn(clients int) crowd {
+	return repeat(c.writer, clients, pipeline(300, `"op":"acquire","name":"web.churn.#","mode":"shared","ttl":"1s"`)+lastChunk)
 }
 
 // probes have no key, and do not wait for their responses.
-func (c *busyFollower) probes() []crowd {
+func (c *busyCluster) probes() []crowd {
 	requests := strings.Repeat(strings.Replace(get("/livez"), connectionClose, "", 1), 2000) + get("/livez")
-	return []crowd{{Addr: c.follower.API, Clients: 1000, Request: requests}, c.largeWrites()}
+	return []crowd{{Addr: c.busy.API, Clients: 1000, Request: requests}, c.largeWrites()}
 }
 
 // lockMonitors are essential requests with large responses.
-func (c *busyFollower) lockMonitors() []crowd {
+func (c *busyCluster) lockMonitors() []crowd {
 	c.send(1, "web-0", always(put("/v1/kv/web/value", filler(lease.MaxLockValueBytes))))
-	return []crowd{repeat(c.follower, 1200, get("/v1/kv/web/value?index=1&stale")), c.largeWrites()}
+	return []crowd{repeat(c.busy, 1200, get("/v1/kv/web/value?index=1&stale")), c.largeWrites()}
 }
 
-func (c *busyFollower) largeReads() []crowd {
+func (c *busyCluster) largeReads() []crowd {
 	c.send(1000, "web-0", numbered("/v1/locks/web.%d"+filler(200), "ttl=1h"))
-	return []crowd{repeat(c.follower, 200, get("/v1/locks?prefix=web&page_size=1000&consistency=local")), c.largeWrites()}
+	return []crowd{repeat(c.busy, 200, get("/v1/locks?prefix=web&page_size=1000&consistency=local")), c.largeWrites()}
 }
 
 // slowQueries scan thousands of leases, and have empty results.
-func (c *busyFollower) slowQueries() []crowd {
+func (c *busyCluster) slowQueries() []crowd {
 	c.send(10_000, "web-0", numbered("/v1/locks/web.%d", "ttl=1h"))
-	return []crowd{repeat(c.follower, 1200, get("/v1/leases?prefix=web.none&consistency=local")), c.largeWrites()}
+	return []crowd{repeat(c.busy, 1200, get("/v1/leases?prefix=web.none&consistency=local")), c.largeWrites()}
 }
 
-func (c *busyFollower) createLargeLease() {
+func (c *busyCluster) createLargeLease() {
 	c.send(1, "web-0", always(post("/v1/leases", "ttl=1h&lease="+largeLease)))
 	c.send(lease.MaxClaimsPerLease, "web-0", numbered("/v1/locks/web.%d"+filler(240), "lease="+largeLease))
 }
 
-func (c *busyFollower) renewals() []crowd {
+func (c *busyCluster) renewals() []crowd {
 	c.createLargeLease()
-	return []crowd{repeat(c.follower, 1300, put("/v1/leases/"+largeLease, "")), c.largeWrites()}
+	return []crowd{repeat(c.busy, 1300, put("/v1/leases/"+largeLease, "")), c.largeWrites()}
 }
 
 // pipelines send requests that the follower serves without waiting for the Raft leader.
-func (c *busyFollower) pipelines() []crowd {
-	return []crowd{repeat(c.follower, heavyClients, pipeline(2000, `"op":"keepalive"`)+lastChunk), c.largeWrites()}
+func (c *busyCluster) pipelines() []crowd {
+	return []crowd{repeat(c.busy, heavyClients, pipeline(2000, `"op":"keepalive"`)+lastChunk), c.largeWrites()}
 }
 
 // slowCommands each examine all claims of a large lease.
-func (c *busyFollower) slowCommands() []crowd {
+func (c *busyCluster) slowCommands() []crowd {
 	c.createLargeLease()
 	request := pipeline(250, `"op":"renew","name":"web.#`+filler(240)+`","lease":"`+largeLease+`"`) +
 		chunk(250, `"op":"release","name":"web.other","lease":"`+largeLease+`"`) + lastChunk
-	return []crowd{repeat(c.follower, heavyClients, request), repeat(c.writer, 8, request)}
+	return []crowd{repeat(c.busy, heavyClients, request), repeat(c.writer, 8, request)}
 }
 
-func (c *busyFollower) eventStreams() []crowd {
+func (c *busyCluster) eventStreams() []crowd {
 	c.mayCloseStreams = true
-	return []crowd{repeat(c.follower, heavyClients, get("/v1/events")), c.churn(), c.largeWrites()}
+	return []crowd{repeat(c.busy, heavyClients, get("/v1/events")), c.churn(2), c.largeWrites()}
 }
 
 // filteredStreams examine every event, and deliver none.
-func (c *busyFollower) filteredStreams() []crowd {
+func (c *busyCluster) filteredStreams() []crowd {
 	c.mayCloseStreams = true
-	return []crowd{repeat(c.follower, heavyClients, get("/v1/events?prefix=web.none")), c.churn(), c.largeWrites()}
+	return []crowd{repeat(c.busy, heavyClients, get("/v1/events?prefix=web.none")), c.churn(2), c.largeWrites()}
 }
 
-// checkUnderLoad runs the crowds while the key pay renews a lease through the follower, and watches its own grants.
-func (c *busyFollower) checkUnderLoad(proxy *testcluster.Node, crowds []crowd) {
+// checkUnderLoad runs the crowds while the key pay renews a lease through the busy node, and watches its own grants.
+// The limit on the delay of those events is enforced only with -timing.
+func (c *busyCluster) checkUnderLoad(proxy *testcluster.Node, crowds []crowd, maxDelay time.Duration) {
 	const (
-		grants   = 20              // one per second
-		maxDelay = 5 * time.Second // enforced only with -timing
-		id       = "lease-of-the-other-key-0"
+		grants = 20 // one per second
+		id     = "lease-of-the-other-key-0"
 	)
 	t := c.t
 	c.send(1, "pay", always(post("/v1/leases", "ttl=1h&lease="+id)))
-	holder := &bystander{name: "renewal", addr: c.follower.API, request: withKey("pay", put("/v1/leases/"+id, ""))}
-	streams := map[string]<-chan receivedEvent{"follower": c.watch(c.follower), "proxy": c.watch(proxy)}
+	holder := &bystander{name: "renewal", addr: c.busy.API, request: withKey("pay", put("/v1/leases/"+id, ""))}
+	streams := map[string]<-chan receivedEvent{"busy node": c.watch(c.busy), "proxy": c.watch(proxy)}
 	for _, load := range crowds {
 		c.wantAccepted(load)
 	}
@@ -166,8 +175,8 @@ func (c *busyFollower) checkUnderLoad(proxy *testcluster.Node, crowds []crowd) {
 }
 
 // wantAccepted checks the start of the response to a crowd's request, because an invalid one would cause little load.
-func (c *busyFollower) wantAccepted(load crowd) {
-	conn := c.dial(c.follower, load.Request)
+func (c *busyCluster) wantAccepted(load crowd) {
+	conn := c.dial(c.busy, load.Request)
 	defer conn.Close()
 	resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
 	if err != nil {
@@ -185,7 +194,7 @@ type receivedEvent struct {
 }
 
 // watch returns the grants and states that the key pay receives from a node after its first state.
-func (c *busyFollower) watch(n *testcluster.Node) <-chan receivedEvent {
+func (c *busyCluster) watch(n *testcluster.Node) <-chan receivedEvent {
 	events := make(chan receivedEvent, 1000)
 	query := ""
 	stream := func() {
@@ -220,7 +229,7 @@ func (c *busyFollower) watch(n *testcluster.Node) <-chan receivedEvent {
 	return events
 }
 
-func (c *busyFollower) next(events <-chan receivedEvent) receivedEvent {
+func (c *busyCluster) next(events <-chan receivedEvent) receivedEvent {
 	select {
 	case event, open := <-events:
 		if open {
