@@ -7,6 +7,8 @@ import (
 	"go/parser"
 	"go/token"
 	"go/types"
+	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -46,6 +48,24 @@ func TestUncompiledPackages_TypeCheck(t *testing.T) {
 			}) {
 				t.Error(err)
 			}
+		}
+	}
+}
+
+// A dependency that the main module adds or upgrades can make the go.mod files of these modules inconsistent. The go
+// command checks that when it loads any package of the main module, which needs none of their large downloads.
+func TestUncompiledPackages_GoModIsConsistent(t *testing.T) {
+	for _, dir := range uncompiledPackages {
+		goMod, err := os.ReadFile(filepath.Join(root, dir, "go.mod"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if !strings.Contains(string(goMod), modulePath+" =>") {
+			continue
+		}
+		list := exec.CommandContext(t.Context(), "go", "-C", filepath.Join(root, dir), "list", "-mod=readonly", modulePath+"/api")
+		if out, err := list.CombinedOutput(); err != nil {
+			t.Errorf("%s: %v\n%s", dir, err, out)
 		}
 	}
 }
