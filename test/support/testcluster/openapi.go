@@ -1,6 +1,9 @@
 package testcluster
 
 import (
+	"bytes"
+	"fmt"
+	"io"
 	"net/http"
 	"sync"
 	"testing"
@@ -12,7 +15,8 @@ import (
 // loadOpenAPIChecker returns the checker for openapi.yaml, which is parsed only once.
 var loadOpenAPIChecker = sync.OnceValues(func() (*openapicheck.Checker, error) { return openapicheck.New(api.OpenAPI()) })
 
-// validatingTransport validates every response against openapi.yaml before returning it.
+// validatingTransport validates every response against openapi.yaml before returning it. If the connection breaks
+// during the body, as when a node is killed between two writes, the request fails, but the test does not.
 type validatingTransport struct {
 	t       testing.TB
 	checker *openapicheck.Checker
@@ -23,10 +27,19 @@ var _ http.RoundTripper = validatingTransport{}
 
 func (t validatingTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	resp, err := t.next.RoundTrip(req)
-	if err == nil {
-		t.checker.Validate(t.t, req, resp)
+	if err != nil {
+		return nil, err
 	}
-	return resp, err
+	if !openapicheck.IsStream(resp) {
+		body, err := io.ReadAll(resp.Body)
+		resp.Body.Close()
+		if err != nil {
+			return nil, fmt.Errorf("read the response body: %w", err)
+		}
+		resp.Body = io.NopCloser(bytes.NewReader(body))
+	}
+	t.checker.Validate(t.t, req, resp)
+	return resp, nil
 }
 
 // sharedTransport is the HTTP transport of all tests. It connects directly, ignoring any proxy settings in the
