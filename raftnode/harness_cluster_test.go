@@ -158,6 +158,12 @@ func (tc *testCluster) shutdown() {
 	tc.net.Close()
 }
 
+// awaitBackgroundReleases waits until Go clients have given up their unconfirmed releases, which they retry for an hour
+// plus the TTL. Fake time stops when a test ends, so the retries would otherwise remain as leaked goroutines. A test
+// with Go clients calls it after the cluster has shut down. Other tests do not, because it would hide a goroutine that
+// outlives its node until a timeout.
+func awaitBackgroundReleases() { time.Sleep(2 * time.Hour) }
+
 func (h *testHost) addr() string { return h.name + ":5626" }
 
 // start opens a node on the host's directory and fails the test on error.

@@ -239,7 +239,7 @@ func (s *simulation) shutdown() {
 		s.mu.Unlock()
 	}
 	s.cluster.shutdown()
-	time.Sleep(2 * time.Hour) // fake time stops when this goroutine exits, and clients retry releases for an hour
+	awaitBackgroundReleases()
 }
 
 // tracef adds a line to the trace.

@@ -4,6 +4,7 @@ package raftnode
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"net"
@@ -185,6 +186,24 @@ func TestFaultMatrix_FakeTime_OtherNodesKeepGrants(t *testing.T) {
 	}
 }
 
+// A cell can end before the cluster confirms a release, as happens by chance when the Raft leader loses packets. The
+// client's retries of that release must not count as leaked goroutines.
+func TestFaultMatrix_ReleaseUnconfirmed_IsNotALeak(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		h := tc.follower()
+		library := h.newMatrixSidecar().Library
+		defer library.Close()
+		lock, err := library.Lock(tc.t.Context(), "l", client.LockOptions{})
+		if err != nil {
+			tc.t.Fatal(err)
+		}
+		h.kill()
+		if err := lock.Release(tc.t.Context()); !errors.Is(err, client.ErrUnavailable) {
+			tc.t.Errorf("got %v, want ErrUnavailable", err)
+		}
+	}, withHTTPAPI)
+}
+
 func (tc *testCluster) runFaultCell(cell faultmatrix.Cell, disks faultyDisks) {
 	tc.awaitRoles(time.Minute, faultmatrix.Voters, faultmatrix.NonVoters, faultmatrix.Proxies)
 	faulty := map[faultmatrix.Role]*testHost{
@@ -220,6 +239,7 @@ func (h *testHost) newMatrixSidecar() faultmatrix.Sidecar {
 		h.cluster.t.Fatal(err)
 	}
 	ExternalHooks.SetClock(library, h.clock.SinceBoot)
+	h.cluster.t.Cleanup(awaitBackgroundReleases)
 	return faultmatrix.Sidecar{Name: h.name, URL: url, HTTP: &http.Client{Transport: transport}, Library: library}
 }
 
