@@ -13,6 +13,8 @@ import (
 // cluster holds the locks and elections that a set of sidecars share.
 type cluster struct {
 	mu              sync.Mutex
+	sidecars        []*Sidecar
+	hadOutage       bool              // a sidecar has been stopped or hung
 	claims          []*claim          // in queue order: by priority, then by arrival
 	tombstones      map[string]string // lease ID to the reason why the lease no longer exists
 	conns           map[*pipelineConn]struct{}

@@ -70,6 +70,9 @@ func (s *Sidecar) handlePipeline(w http.ResponseWriter, r *http.Request) {
 			cl.mutateAndSettle(c.close)
 			return
 		case <-c.stopped:
+			// Keep net/http from draining the body. It would hold a mutex that the decoder needs, and the fake clock
+			// cannot advance while a goroutine waits for a mutex.
+			_ = control.SetReadDeadline(time.Unix(1, 0))
 			panic(http.ErrAbortHandler)
 		}
 	}

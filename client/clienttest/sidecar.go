@@ -32,6 +32,7 @@ import (
 type Sidecar struct {
 	t           testing.TB
 	cluster     *cluster
+	server      *http.Server
 	acceptQueue chan net.Conn
 	closed      chan struct{} // closed when the test finishes
 
@@ -40,8 +41,13 @@ type Sidecar struct {
 	responsive chan struct{} // closed unless the sidecar is hung
 }
 
-// New returns the only sidecar of a new cluster. It is shut down when the test finishes.
-func New(t testing.TB) *Sidecar { return newSidecar(t, newCluster()) }
+// New returns the only sidecar of a new cluster. The cluster is shut down when the test finishes, even if a sidecar is
+// stopped or hung. If one has ever been, the shutdown advances the fake clock of testing/synctest by 10 s.
+func New(t testing.TB) *Sidecar {
+	cl := newCluster()
+	t.Cleanup(cl.shutdown)
+	return newSidecar(t, cl)
+}
 
 // NewPeer returns an additional sidecar in the same cluster. It continues to grant locks while s is stopped.
 func (s *Sidecar) NewPeer() *Sidecar { return newSidecar(s.t, s.cluster) }
@@ -55,12 +61,11 @@ func newSidecar(t testing.TB, cl *cluster) *Sidecar {
 		responsive:  make(chan struct{}),
 	}
 	close(s.responsive)
-	server := &http.Server{Handler: s}
-	go func() { _ = server.Serve(memListener{s}) }()
-	t.Cleanup(func() {
-		s.Start()
-		_ = server.Close()
-	})
+	s.server = &http.Server{Handler: s}
+	go func() { _ = s.server.Serve(memListener{s}) }()
+	cl.mu.Lock()
+	defer cl.mu.Unlock()
+	cl.sidecars = append(cl.sidecars, s)
 	return s
 }
 
@@ -79,6 +84,33 @@ func (s *Sidecar) Client(options ...client.Option) *client.Client {
 		}
 	})
 	return c
+}
+
+// releaseRetryTimeout is several times the client's longest backoff between two attempts of a release.
+const releaseRetryTimeout = 10 * time.Second
+
+// shutdown closes all sidecars. It first lets clients finish the releases that failed during an outage, because the
+// fake clock stops at the end of a test, and synctest panics if a goroutine is still waiting to retry.
+func (cl *cluster) shutdown() {
+	cl.mu.Lock()
+	sidecars, hadOutage := cl.sidecars, cl.hadOutage
+	cl.mu.Unlock()
+	for _, s := range sidecars {
+		s.Start()
+	}
+	if hadOutage && isFakeClock() {
+		time.Sleep(releaseRetryTimeout)
+	}
+	for _, s := range sidecars {
+		_ = s.server.Close()
+	}
+}
+
+// isFakeClock reports whether the caller runs in a synctest bubble, where times have no monotonic clock reading. It
+// cannot ask testing/synctest, which is newer than the oldest Go version that the client supports.
+func isFakeClock() bool {
+	now := time.Now()
+	return now == now.Round(0) // unlike Equal, == notices that Round has stripped the reading
 }
 
 // ForceRelease revokes the current grants of a lock or election, as an administrator would. Their contexts are
@@ -127,6 +159,7 @@ func (s *Sidecar) TransferLeadership(election, to string) {
 func (s *Sidecar) Stop() {
 	s.cluster.mutateAndSettle(func() {
 		s.stopped = true
+		s.cluster.hadOutage = true
 		s.cluster.stopRenewals(s, func(p *claim) { p.conn = nil })
 		for c := range s.cluster.conns {
 			if c.sidecar == s {
@@ -136,12 +169,14 @@ func (s *Sidecar) Stop() {
 	})
 }
 
-// Hang freezes the sidecar. Its connections stay open, but it neither responds to requests nor renews locks.
+// Hang freezes the sidecar. Its connections stay open, but it neither responds to requests nor renews locks. If an
+// httptest.Server serves the sidecar, call [Sidecar.Start] before closing that server, which waits for its requests.
 func (s *Sidecar) Hang() {
 	s.cluster.mutateAndSettle(func() {
 		select {
 		case <-s.responsive:
 			s.responsive = make(chan struct{})
+			s.cluster.hadOutage = true
 			s.cluster.stopRenewals(s, func(*claim) {})
 		default: // already hung
 		}

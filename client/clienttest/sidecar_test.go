@@ -3,7 +3,9 @@ package clienttest_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"iter"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -63,6 +65,86 @@ func TestSidecar_Hangs_LockExpiresForClientAndCluster(t *testing.T) {
 		if err := l.Release(t.Context()); !errors.Is(err, client.ErrLost) {
 			t.Error(err)
 		}
+	})
+}
+
+// The client retries a release in the background until a sidecar responds. If it were still doing so at the end of the
+// test, synctest would panic.
+func TestSidecar_DownAtEndOfTest_LeaksNoGoroutines(t *testing.T) {
+	faults := map[string]func(*clienttest.Sidecar){
+		"stopped": (*clienttest.Sidecar).Stop,
+		"hung":    (*clienttest.Sidecar).Hang,
+		"hung and then stopped": func(s *clienttest.Sidecar) {
+			s.Hang()
+			time.Sleep(5 * time.Second)
+			s.Stop()
+		},
+	}
+	for name, inject := range faults {
+		for _, restart := range []bool{false, true} {
+			t.Run(fmt.Sprintf("%s, restart=%t", name, restart), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					s := clienttest.New(t).NewPeer()
+					c := s.Client()
+					l, err := c.Lock(t.Context(), "nightly", client.LockOptions{})
+					if err != nil {
+						t.Fatal(err)
+					}
+					inject(s)
+					<-l.Context().Done()
+					if err := l.Release(t.Context()); !errors.Is(err, client.ErrLost) {
+						t.Errorf("Release returned %v, want ErrLost", err)
+					}
+					ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+					defer cancel()
+					if _, err := c.Lock(ctx, "other", client.LockOptions{}); !errors.Is(err, context.DeadlineExceeded) {
+						t.Errorf("Lock returned %v, want a timeout", err)
+					}
+					if restart {
+						s.Start()
+					}
+				})
+			})
+		}
+	}
+}
+
+// errorRecorder collects the errors of a test instead of failing it.
+type errorRecorder struct {
+	testing.TB
+	errors []string
+}
+
+func (r *errorRecorder) Error(args ...any) { r.errors = append(r.errors, fmt.Sprint(args...)) }
+
+func TestSidecar_LostLockNotReleased_FailsTest(t *testing.T) {
+	recorder := &errorRecorder{}
+	synctest.Test(t, func(t *testing.T) {
+		recorder.TB = t
+		s := clienttest.New(recorder)
+		l, err := s.Client().Lock(t.Context(), "nightly", client.LockOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		l.Detach()
+		s.Hang()
+		<-l.Context().Done()
+		time.Sleep(5 * time.Second) // the lease expires
+	})
+	if len(recorder.errors) != 1 || !strings.Contains(recorder.errors[0], "nightly") {
+		t.Errorf("got errors %q, want one that names the lock", recorder.errors)
+	}
+}
+
+func TestSidecar_NoOutage_ShutdownKeepsFakeClock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		start := time.Now()
+		t.Cleanup(func() {
+			if elapsed := time.Since(start); elapsed != 0 {
+				t.Errorf("the shutdown advanced the clock by %v", elapsed)
+			}
+		})
+		clienttest.New(t).Client()
 	})
 }
 
