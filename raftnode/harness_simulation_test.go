@@ -342,7 +342,8 @@ func (h *simHost) ensureRunning() {
 // markDown records that the host is about to go down.
 func (h *simHost) markDown(how string) {
 	n := h.testHost.runningNode()
-	h.hasLog = n.replica.Instance() != nil || n.dataDir.Membership().LogInitialized
+	_, last := n.dataDir.StoredTermAndIndex() // not LogInitialized, which is set only after the first entry is written
+	h.hasLog = n.replica.Instance() != nil || last > 0
 	h.sim.mu.Lock()
 	h.downSince = time.Now()
 	h.sim.mu.Unlock()

@@ -103,6 +103,46 @@ func simulateSeed(t *testing.T, seed uint64, sum *simStats) {
 	})
 }
 
+// A new member records that it has a log only some time after it stored the first entry. If it loses power in between,
+// it still has a log, so after a recovery the simulation must expect it to stop like any other old member.
+func TestSimulation_LogNotYetRecorded_CountsAsOldMember(t *testing.T) {
+	t.Parallel()
+	root := dataRoot(t)
+	runBubble(t, func(t *testing.T) {
+		time.Sleep(time.Until(replica.MinWallClock.AddDate(0, 1, 0)))
+		s := newSimulation(t, root, 1, newSimStats())
+		defer s.shutdown()
+		go s.watchConfigurations()
+		s.cluster.eventually(time.Minute, "a stable cluster", func() bool { return s.waitForStableCluster(time.Second) })
+		_, followers, _ := s.membersByRole()
+		h := followers[0]
+		for _, other := range s.hosts {
+			if !replica.ContainsServer(s.committedConfig(), other.id) {
+				other.powerCut() // a proxy would take the place of h
+			}
+		}
+		// A new cluster view can make the node write the record at once. It then starts over with an empty disk.
+		h.wipe()
+		s.cluster.eventually(10*time.Minute, "a log that is not recorded", func() bool {
+			h.ensureRunning()
+			dir := h.testHost.runningNode().dataDir
+			if dir.Membership().LogInitialized {
+				h.wipe()
+				return false
+			}
+			_, last := dir.StoredTermAndIndex()
+			return last > 0
+		})
+		s.partition(h) // after its restart, it must not hear from the leader and start Raft
+		h.powerCut()
+		h.ensureRunning()
+		h.powerCut()
+		if !h.hasLog {
+			t.Error("the simulation overlooked the log")
+		}
+	})
+}
+
 // TestNemesis_RandomFaults_PreservesGuarantees runs clients against all nodes while links are cut, delayed and reset,
 // nodes restart and lose power, leadership moves, and snapshots are installed. It then checks every response against
 // the log (P1 to P10, P11, P13, P14, P18).
