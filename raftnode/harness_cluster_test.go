@@ -159,7 +159,7 @@ func (tc *testCluster) shutdown() {
 }
 
 // awaitBackgroundReleases waits until Go clients have given up their unconfirmed releases, which they retry for an hour
-// plus the TTL. Fake time stops when a test ends, so the retries would otherwise remain as leaked goroutines. A test
+// plus the TTL. Fake time stops when a test returns, so the retries would otherwise be leaked goroutines. A test
 // with Go clients calls it after the cluster has shut down. Other tests do not, because it would hide a goroutine that
 // outlives its node until a timeout.
 func awaitBackgroundReleases() { time.Sleep(2 * time.Hour) }

@@ -118,10 +118,10 @@ func TestSimulation_LogNotYetRecorded_CountsAsOldMember(t *testing.T) {
 		h := followers[0]
 		for _, other := range s.hosts {
 			if !replica.ContainsServer(s.committedConfig(), other.id) {
-				other.powerCut() // a proxy would take the place of h
+				other.powerCut() // the leader would otherwise add a proxy instead of h
 			}
 		}
-		// A new cluster view can make the node write the record at once. It then starts over with an empty disk.
+		// A new cluster view can make the node set LogInitialized immediately. In that case, wipe it and retry.
 		h.wipe()
 		s.cluster.eventually(10*time.Minute, "a log that is not recorded", func() bool {
 			h.ensureRunning()
@@ -133,7 +133,7 @@ func TestSimulation_LogNotYetRecorded_CountsAsOldMember(t *testing.T) {
 			_, last := dir.StoredTermAndIndex()
 			return last > 0
 		})
-		s.partition(h) // after its restart, it must not hear from the leader and start Raft
+		s.partition(h) // after its restart, it must not receive a cluster view and start Raft
 		h.powerCut()
 		h.ensureRunning()
 		h.powerCut()
