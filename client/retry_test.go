@@ -38,7 +38,7 @@ func TestRetry_NoResponse_IsIdempotent(t *testing.T) {
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		done := make(chan error, 1)
 		go func() {
-			parameters := url.Values{"lease": {newLeaseID()}}
+			parameters := url.Values{"lease": {"sl_explicit-" + newLeaseID()}}
 			done <- s.newClient().Do(background, http.MethodPost, "/v1/leases", parameters, new(api.LeaseGrant))
 		}()
 		first := s.Expect("POST /v1/leases")

@@ -48,8 +48,8 @@ func TestRequests_MapToCommands(t *testing.T) {
 		{"PUT", "/v1/values/deploy?token=42&version=0", "value=", lease.Command{Op: lease.OpStoreLockValue, Name: "deploy", Token: 42, IfVersion: new(lease.ValueVersion(0)), NewLockValue: &lease.LockValueWrite{}}},
 		{"DELETE", "/v1/values/deploy?version=7", "", lease.Command{Op: lease.OpStoreLockValue, Name: "deploy", IfVersion: new(lease.ValueVersion(7))}},
 		{"POST", "/v1/leases", "", lease.Command{Op: lease.OpCreateLease, Owner: "n1", TTL: 15 * time.Second}},
-		{"POST", "/v1/leases", "ttl=1h&owner=x&lease=" + clientLeaseID, lease.Command{Op: lease.OpCreateLease, Lease: clientLeaseID, Owner: "x", TTL: time.Hour,
-			SpecifiedFields: lease.FieldLease | lease.FieldOwner | lease.FieldTTL}},
+		{"POST", "/v1/leases", "ttl=1h&owner=x&lease=sl_explicit-" + clientLeaseID, lease.Command{Op: lease.OpCreateLease,
+			Lease: "sl_explicit-" + clientLeaseID, Owner: "x", TTL: time.Hour, SpecifiedFields: lease.FieldLease | lease.FieldOwner | lease.FieldTTL}},
 		{"PUT", "/v1/leases/" + clientLeaseID, "", lease.Command{Op: lease.OpRenewLease, Lease: clientLeaseID}},
 		{"DELETE", "/v1/leases/" + clientLeaseID, "", lease.Command{Op: lease.OpRevokeLease, Lease: clientLeaseID}},
 		{"POST", "/v1/elections/boss", "", lease.Command{Op: lease.OpAcquire, Kind: lease.KindElection, Name: "boss", Owner: "n1", TTL: 15 * time.Second, HolderLimit: 1, Wait: true}},
@@ -77,7 +77,11 @@ func TestRequests_MapToCommands(t *testing.T) {
 			}
 			got.AcquireAttemptID = 0
 			if tc.want.Lease == "" && got.Op != lease.OpStoreLockValue {
-				if !regexp.MustCompile(`^sl_[A-Z2-7]{26}$`).MatchString(string(got.Lease)) || lease.ValidateLeaseID(got.Lease) != nil {
+				prefix := "sl_"
+				if got.Op == lease.OpCreateLease {
+					prefix = "sl_explicit-"
+				}
+				if !regexp.MustCompile("^"+prefix+"[A-Z2-7]{26}$").MatchString(string(got.Lease)) || lease.ValidateLeaseID(got.Lease) != nil {
 					t.Errorf("drawn lease ID: %q", got.Lease)
 				}
 				got.Lease = ""

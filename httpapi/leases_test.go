@@ -3,6 +3,7 @@ package httpapi_test
 import (
 	"context"
 	"io"
+	"net/http"
 	"strings"
 	"testing"
 
@@ -27,4 +28,31 @@ func TestListLeases_KeyWithPrefix_SeesNoIDsOrOtherNames(t *testing.T) {
 	}
 	wantRejection(t, doRequest(t, handler, withKey(formRequest("GET", "/v1/leases?prefix=pay", ""), webAdminKey)), 403, "forbidden")
 	wantRejection(t, doRequest(t, handler, withKey(formRequest("GET", "/v1/leases?after=web", ""), webAdminKey)), 400, "invalid_request")
+}
+
+func TestCreateLease_InvalidID_IsRejectedWithExample(t *testing.T) {
+	handler := httpapi.New(httpapi.Config{Node: newFakeNode()}).Handler()
+	random := func(n int) string { return strings.Repeat("a", n) }
+	for id, valid := range map[string]bool{
+		"batch":                           false,
+		random(40):                        false,
+		"sl_" + random(26):                false,
+		"sl_consul-" + random(36):         false,
+		"sl_explicit-" + random(21):       false,
+		"sl_explicit-" + random(22):       true,
+		"sl_explicit-" + random(52):       true,
+		"sl_explicit-" + random(53):       false,
+		"sl_explicit-" + random(22) + ".": false,
+	} {
+		inHeader := formRequest("POST", "/v1/leases", "")
+		inHeader.Header.Set("Sidelock-Lease", id)
+		for _, r := range []*http.Request{formRequest("POST", "/v1/leases", "lease="+id), inHeader} {
+			resp := doRequest(t, handler, r)
+			body, _ := io.ReadAll(resp.Body)
+			explained := strings.Contains(string(body), `"invalid_lease"`) && strings.Contains(string(body), "sl_explicit-$(uuidgen)")
+			if valid && resp.StatusCode != 201 || !valid && (resp.StatusCode != 400 || !explained) {
+				t.Errorf("%s: got %d %s", id, resp.StatusCode, body)
+			}
+		}
+	}
 }

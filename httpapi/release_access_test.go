@@ -107,7 +107,7 @@ func TestRevocation_ExplicitLease_AuthorizesAndNamesItsOtherGrants(t *testing.T)
 		"POST":   "/v1/elections/web.boss/transfer?token=1002",
 	} {
 		t.Run(method, func(t *testing.T) {
-			const id = "explicit-" + clientLeaseID
+			const id = lease.ExplicitIDPrefix + clientLeaseID
 			f := newSharedGrantFixture(t)
 			send := func(method, target, key string) *http.Response {
 				return doRequest(t, f.handler, withKey(formRequest(method, target, ""), key))

@@ -179,12 +179,12 @@ func TestQuery_TokenAmongManyHolders_ReadsFewClaims(t *testing.T) {
 // A standby's claim can carry 5 KB of metadata and value.
 func TestRenew_StandbyInManyElections_ReadsFewBytes(t *testing.T) {
 	r := newFixture(t)
-	r.do(create("s", longTTL))
+	r.do(create(explicitLease, longTTL))
 	for i := range MaxClaimsPerLease {
 		name := fmt.Sprint("n", i)
-		r.doBatch(campaign(name, name, longTTL), campaign(name, "s", longTTL))
+		r.doBatch(campaign(name, name, longTTL), campaign(name, explicitLease, longTTL))
 	}
-	renewal := r.assignID(onLease(OpRenewLease, "s"))
+	renewal := r.assignID(onLease(OpRenewLease, explicitLease))
 	count := r.countBytes()
 	r.s.Apply(r.index+1, r.term, Entry{Term: r.term, Now: r.now, Commands: []Command{renewal}})
 	if *count > 0 {

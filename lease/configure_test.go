@@ -15,7 +15,7 @@ func TestConfigure_LowerLimits_KeepsExistingLeases(t *testing.T) {
 	leader := campaign("boss", "leader", short, value("a"))
 	first, second := acquire("db", "first", short, wait), acquire("db", "second", short, wait)
 	both := acquire("x", "both", short, wait, func(c *Command) { c.ExtraNames = []string{"y"} })
-	r.want(r.do(create("session", short)), OK)
+	r.want(r.do(create(explicitLease, short)), OK)
 	r.wantHeld(r.do(leader))
 	r.wantHeld(r.do(both))
 	r.wantHeld(r.do(first))
@@ -26,7 +26,7 @@ func TestConfigure_LowerLimits_KeepsExistingLeases(t *testing.T) {
 	r.restore()
 	for range 3 { // the leases outlive their TTL
 		r.advance(time.Second)
-		r.want(r.do(create("session", short)), OK)
+		r.want(r.do(create(explicitLease, short)), OK)
 		r.wantHeld(r.do(leader))
 		r.wantHeld(r.do(both))
 		r.wantHeld(r.do(first))
@@ -38,10 +38,10 @@ func TestConfigure_LowerLimits_KeepsExistingLeases(t *testing.T) {
 	r.wantHeld(r.do(second))
 
 	r.want(r.do(acquire("new", "new", short)), InvalidTTL)
-	r.want(r.do(create("new", short)), InvalidTTL)
+	r.want(r.do(create(otherExplicitLease, short)), InvalidTTL)
 	r.want(r.do(acquire("new", "new")), TooManyLeases)
-	r.want(r.do(create("new")), TooManyLeases)
-	r.want(r.do(acquire("new", "session")), TooManyLeases) // its claim needs additional bytes
+	r.want(r.do(create(otherExplicitLease)), TooManyLeases)
+	r.want(r.do(acquire("new", explicitLease)), TooManyLeases) // its claim needs additional bytes
 	r.want(r.do(configure(Settings{MinTTL: MinTTL, MaxLeases: 100, MaxStateBytes: 1 << 20})), OK)
 	r.wantHeld(r.do(acquire("new", "new", short)))
 }

@@ -55,12 +55,12 @@ func TestExpiry_ExpiredWaiter_IsNeverGranted(t *testing.T) {
 // The expiry of a lease frees a resource that the same lease is waiting for.
 func TestExpiry_ExplicitLease_IsDequeuedBeforeGrants(t *testing.T) {
 	r := newFixture(t)
-	r.do(create("s"))
-	r.do(acquire("a", "s"))
+	r.do(create(explicitLease))
+	r.do(acquire("a", explicitLease))
 	r.do(acquire("b", "t"))
-	r.do(acquire("b", "s", wait))
+	r.do(acquire("b", explicitLease, wait))
 	r.do(acquire("a", "t2", wait))
-	r.doBatch(onLease(OpRevokeLease, "s"), release("b", "t"))
+	r.doBatch(onLease(OpRevokeLease, explicitLease), release("b", "t"))
 	r.wantHolders("a", "t2")
 	r.wantHolders("b")
 }
@@ -117,24 +117,24 @@ func TestQueue_ExplicitLeaseOfDeadWaiter_IsSkippedWithin10s(t *testing.T) {
 	for _, freed := range []time.Duration{time.Second, 9 * time.Second, 11 * time.Second} {
 		r := newFixture(t)
 		r.wantHeld(r.do(acquire("db", "holder", ttl(time.Hour))))
-		r.do(create("s", ttl(time.Hour)))
+		r.do(create(explicitLease, ttl(time.Hour)))
 		r.do(acquire("other", "holder2", ttl(time.Hour)))
-		r.wantQueued(r.do(acquire("db", "s", wait, attempt(1))), 1)
-		r.wantQueued(r.do(acquire("other", "s", wait, attempt(2))), 1)
+		r.wantQueued(r.do(acquire("db", explicitLease, wait, attempt(1))), 1)
+		r.wantQueued(r.do(acquire("other", explicitLease, wait, attempt(2))), 1)
 		r.wantQueued(r.do(acquire("db", "alive", wait, ttl(time.Hour), attempt(3))), 2)
 		for at := time.Duration(0); at < WaiterTTL; at += time.Second {
 			if at == freed {
 				r.do(release("db", "holder"))
 			}
 			r.advance(time.Second)
-			r.doBatch(keepAliveWaiter("db", "alive"), keepAliveWaiter("other", "s"), onLease(OpRenewLease, "s"))
+			r.doBatch(keepAliveWaiter("db", "alive"), keepAliveWaiter("other", explicitLease), onLease(OpRenewLease, explicitLease))
 		}
 		if freed > WaiterTTL {
 			r.wantQueue("db", "alive")
 			continue
 		}
 		r.wantHolders("db", "alive")
-		r.wantQueue("other", "s")
+		r.wantQueue("other", explicitLease)
 	}
 }
 
@@ -143,30 +143,30 @@ func TestQueue_ExplicitLeaseFailover_KeepsWaiter(t *testing.T) {
 	for _, freed := range []time.Duration{0, 12 * time.Second} {
 		r := newFixture(t)
 		r.wantHeld(r.do(acquire("db", "holder", ttl(time.Hour))))
-		r.do(create("s", ttl(time.Hour)))
-		r.wantQueued(r.do(acquire("db", "s", wait, attempt(1))), 1)
+		r.do(create(explicitLease, ttl(time.Hour)))
+		r.wantQueued(r.do(acquire("db", explicitLease, wait, attempt(1))), 1)
 		r.wantQueued(r.do(acquire("db", "next", wait, ttl(time.Hour))), 2)
 		if freed == 0 {
 			r.do(release("db", "holder"))
-			if got := r.renewAndRead("s"); got[0].State != ClaimWaiting || got[0].Token != 0 {
+			if got := r.renewAndRead(explicitLease); got[0].State != ClaimWaiting || got[0].Token != 0 {
 				t.Errorf("a grant that may end soon is reported as %+v", got)
 			}
 		}
 		r.advance(9 * time.Second)
-		again := r.do(acquire("db", "s", wait, attempt(2), from(r.openSession("n2"))))
+		again := r.do(acquire("db", explicitLease, wait, attempt(2), from(r.openSession("n2"))))
 		if again.Created {
 			t.Error("the waiter lost its queue position")
 		}
 		for at := time.Duration(0); at < time.Minute; at += 3 * time.Second {
 			if at == freed && freed > 0 {
 				r.do(release("db", "holder"))
-				r.wantHeld(r.do(acquire("db", "s", wait, attempt(2))))
+				r.wantHeld(r.do(acquire("db", explicitLease, wait, attempt(2))))
 			}
 			r.advance(3 * time.Second)
-			r.do(keepAliveWaiter("db", "s"))
+			r.do(keepAliveWaiter("db", explicitLease))
 		}
-		r.wantHolders("db", "s")
-		if got := r.renewAndRead("s"); got[0].State != ClaimHolding {
+		r.wantHolders("db", explicitLease)
+		if got := r.renewAndRead(explicitLease); got[0].State != ClaimHolding {
 			t.Errorf("the lock is reported as %+v", got)
 		}
 	}
@@ -174,13 +174,13 @@ func TestQueue_ExplicitLeaseFailover_KeepsWaiter(t *testing.T) {
 
 func TestKeepAlive_SkipsCallerRenewedLeases(t *testing.T) {
 	r := newFixture(t)
-	r.do(create("explicit", ttl(5*time.Second)))
+	r.do(create(explicitLease, ttl(5*time.Second)))
 	r.do(acquire("db", "holder", ttl(5*time.Second)))
-	r.do(acquire("db", "explicit", wait))
+	r.do(acquire("db", explicitLease, wait))
 	r.do(campaign("e", "leader", ttl(5*time.Second)))
 	r.do(campaign("e", "standby", ttl(5*time.Second)))
 	r.advance(3 * time.Second)
-	r.do(Command{Op: OpKeepAlive, Renewals: []Renewal{renewal("db", "explicit"), renewal("db", "holder"),
+	r.do(Command{Op: OpKeepAlive, Renewals: []Renewal{renewal("db", explicitLease), renewal("db", "holder"),
 		renewal("e", "leader", election), renewal("e", "standby", election)}})
 	r.tick(2 * time.Second)
 	if n := r.s.Counts().Leases; n != 0 {
@@ -190,13 +190,13 @@ func TestKeepAlive_SkipsCallerRenewedLeases(t *testing.T) {
 
 func TestExpiry_WaitingExplicitLease_KeepsFullTTL(t *testing.T) {
 	r := newFixture(t)
-	r.do(create("s", ttl(time.Minute)))
+	r.do(create(explicitLease, ttl(time.Minute)))
 	r.do(acquire("db", "a", ttl(time.Hour)))
-	if got := r.wantQueued(r.do(acquire("db", "s", wait)), 1); got.RemainingTTL != time.Minute {
+	if got := r.wantQueued(r.do(acquire("db", explicitLease, wait)), 1); got.RemainingTTL != time.Minute {
 		t.Fatalf("%v remain", got.RemainingTTL)
 	}
 	r.advance(20 * time.Second)
-	if got := r.wantQueued(r.do(acquire("db", "s", wait)), 1); got.RemainingTTL != 40*time.Second {
+	if got := r.wantQueued(r.do(acquire("db", explicitLease, wait)), 1); got.RemainingTTL != 40*time.Second {
 		t.Fatalf("an acquire renewed an explicit lease: %v remain", got.RemainingTTL)
 	}
 }

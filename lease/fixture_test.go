@@ -132,11 +132,18 @@ func snapshotBytes(t testing.TB, snap Snapshot) []byte {
 	return b.Bytes()
 }
 
-// consulSession is the short name of a lease that belongs to a Consul session.
-const consulSession = ConsulSessionIDPrefix + "s"
+// These are short names of explicit leases. A name without such a prefix is that of an implicit lease.
+const (
+	explicitLease      = ExplicitIDPrefix + "s"
+	otherExplicitLease = ExplicitIDPrefix + "t"
+	consulSession      = ConsulSessionIDPrefix + "s"
+)
 
 // id makes a valid lease ID from a short name.
 func id(short string) ID { return ID(short + strings.Repeat("_", max(0, MinLeaseIDLen-len(short)))) }
+
+// shortName is the inverse of id.
+func shortName(lease ID) string { return strings.TrimRight(string(lease), "_") }
 
 // want fails unless a result has this code.
 func (f *fixture) want(got Result, code Code) Result {
@@ -191,7 +198,7 @@ func (f *fixture) wantClaims(what string, places iter.Seq[uint64], want []string
 	var got []string
 	for serial := range places {
 		p, _ := f.s.claims.Get(serial)
-		got = append(got, strings.TrimRight(string(p.lease), "_"))
+		got = append(got, shortName(p.lease))
 	}
 	if strings.Join(got, " ") != strings.Join(want, " ") {
 		f.t.Fatalf("%s %v, want %v", what, got, want)
@@ -280,6 +287,7 @@ func value(v string) option {
 func owner(o string) option            { return func(c *Command) { c.Owner = o; c.SpecifiedFields |= FieldOwner } }
 func from(session SessionID) option    { return func(c *Command) { c.Session = session } }
 func canceling(seq uint64) option      { return func(c *Command) { c.AbandonedSeq = seq } }
+func withLease(short string) option    { return func(c *Command) { c.Lease = id(short) } }
 func withMessage(reason string) option { return func(c *Command) { c.Message = reason } }
 func metadata(pairs ...MetadataPair) option {
 	return func(c *Command) { c.Metadata = pairs; c.SpecifiedFields |= FieldMetadata }

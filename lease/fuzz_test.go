@@ -107,9 +107,9 @@ func exercise(t *testing.T, s *State) {
 	}
 	session := step(0, Command{Op: OpConfigure, Settings: &settings}, Command{Op: OpOpenSession})[1].Session
 	seq := uint64(0)
-	for _, c := range []Command{acquire("db", "x", wait), acquire("db", "b", wait), release("db", "s", token(1001)),
-		release("db", "s"), forceRelease("db", 1001),
-		forceRelease("doc", 1003), renew("sched", "a", election), onLease(OpRevokeLease, "w"), onLease(OpRevokeLease, "s")} {
+	for _, c := range []Command{acquire("db", "x", wait), acquire("db", "b", wait), release("db", explicitLease, token(1001)),
+		release("db", explicitLease), forceRelease("db", 1001),
+		forceRelease("doc", 1003), renew("sched", "a", election), onLease(OpRevokeLease, "w"), onLease(OpRevokeLease, explicitLease)} {
 		seq++
 		c.Session, c.Seq = session, seq
 		step(time.Second, c)
@@ -134,7 +134,7 @@ func FuzzApply(f *testing.F) {
 		{acquire("db", "a"), acquire("db", "b", wait, attempt(1)), release("db", "a"), endWait("db", "b", 1)},
 		{acquire("a", "x", extraNames("b")), acquire("b", "y", extraNames("c"), wait), acquire("c", "z", wait), release("b", "x"), forceRelease("a", firstToken+1)},
 		{acquire("a", "x", extraNames("b"), ttl(MaxTTL), wait), forceRelease("a", next, withMessage("why"))},
-		{create("s"), acquire("db", "s"), release("db", "s", token(firstToken+1)), onLease(OpRenewLease, "s"), onLease(OpRevokeLease, "s")},
+		{create(explicitLease), acquire("db", explicitLease), release("db", explicitLease, token(firstToken+1)), onLease(OpRenewLease, explicitLease), onLease(OpRevokeLease, explicitLease)},
 		{campaign("e", "a", value("v")), campaign("e", "b"), renew("e", "a", election, value("w")), forceRelease("e", firstToken+1, immediate)},
 		{acquire("db", "a", withWrite("1", true)), store("db", "2", token(firstToken+1)), deleteValue("db", version(ValueVersion(next))), release("db", "a")},
 		{acquire("db", "a", round("mon")), forceRelease("db", firstToken+1), acquire("db", "b", wait, round("mon"), runs(2)), keepAliveWaiter("db", "b")},

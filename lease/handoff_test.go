@@ -22,16 +22,17 @@ func TestHandoff_ExtendsLeaseOnlyIfWaiterIsLikelyAlive(t *testing.T) {
 		"retried":        {[]Command{waiter(), waiter(attempt(2))}, 0, false},
 		"detached":       {[]Command{waiter(), detach("l", "w", 1)}, 0, false},
 		"round":          {[]Command{waiter(round("mon"))}, 0, false},
-		"explicit lease": {[]Command{create("w", ttl(time.Hour)), waiter()}, 0, false},
+		"explicit lease": {[]Command{create(explicitLease, ttl(time.Hour)), waiter(withLease(explicitLease))}, 0, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newFixture(t)
 			r.do(acquire("l", "holder"))
 			r.doBatch(tt.commands...)
+			waiting := shortName(tt.commands[0].Lease)
 			r.restore()
 			r.advance(tt.idle)
 			r.do(release("l", "holder", from(r.openSession("n1")))) // the same name, as after a restart
-			r.wantHolders("l", "w")
+			r.wantHolders("l", waiting)
 			if got := slices.ContainsFunc(r.events, func(e Event) bool { return e.Name == "l" && e.Handoff != nil }); got != tt.want {
 				t.Fatalf("handed off: %t, want %t", got, tt.want)
 			}
@@ -40,7 +41,7 @@ func TestHandoff_ExtendsLeaseOnlyIfWaiterIsLikelyAlive(t *testing.T) {
 				remaining = time.Hour
 			}
 			r.tick(remaining - 1)
-			r.wantHolders("l", "w")
+			r.wantHolders("l", waiting)
 			r.tick(1)
 			r.wantHolders("l")
 		})

@@ -22,11 +22,11 @@ func TestKeepAlive_ReportsStateOfEachLease(t *testing.T) {
 	r.do(acquire("db", "waiter", wait, attempt(2)))
 	r.do(acquire("other", "force_released", attempt(3)))
 	r.do(forceRelease("other", firstToken+2, withMessage("why")))
-	r.do(Command{Op: OpCreateLease, Lease: id("explicit"), Owner: "o", TTL: time.Minute})
+	r.do(Command{Op: OpCreateLease, Lease: id(explicitLease), Owner: "o", TTL: time.Minute})
 	r.tick(5 * time.Second)
 	got := r.do(Command{Op: OpKeepAlive, Renewals: []Renewal{
 		renewal("db", "holder", hold), renewal("db", "waiter"), renewal("other", "force_released", hold),
-		renewal("explicit", "explicit", hold), renewal("db", "unknown", hold), renewal("other", "holder", hold),
+		renewal("explicit", explicitLease, hold), renewal("db", "unknown", hold), renewal("other", "holder", hold),
 	}}).Renewals
 	want := []RenewalResult{
 		{State: ClaimHolding, Token: firstToken + 1, RemainingTTL: time.Minute},
@@ -310,12 +310,12 @@ func TestApply_ResourceIndexChanges_EmitsEvent(t *testing.T) {
 // A Consul session keeps holding the lock even if the caller's connection was lost.
 func TestDetach_ExplicitLease_KeepsGrant(t *testing.T) {
 	r := newFixture(t)
-	r.do(create("session"))
-	r.wantHeld(r.do(acquire("db", "session", attempt(1))))
-	r.do(detach("db", "session", 1))
+	r.do(create(explicitLease))
+	r.wantHeld(r.do(acquire("db", explicitLease, attempt(1))))
+	r.do(detach("db", explicitLease, 1))
 	r.tick(WaiterTTL + time.Second)
 	r.want(r.do(acquire("db", "other")), LockHeld)
-	r.wantHeld(r.do(acquire("db", "session", attempt(2))))
+	r.wantHeld(r.do(acquire("db", explicitLease, attempt(2))))
 }
 
 // A client abandons a resume before its response, while the work is still running. The sidecar then withdraws the

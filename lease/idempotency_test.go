@@ -93,13 +93,17 @@ func TestAcquire_RetriedWithAnotherLimit_IsRejected(t *testing.T) {
 	for name, before := range map[string][]Command{
 		"reader":           {acquire("db", "a", shared), acquire("db", "b", shared)},
 		"semaphore holder": {acquire("db", "a", limit(3)), acquire("db", "b", limit(3))},
-		"explicit lease":   {create("a"), acquire("db", "a", shared), acquire("db", "b", shared)},
+		"explicit lease":   {create(explicitLease), acquire("db", explicitLease, shared), acquire("db", "b", shared)},
 		"queued reader":    {acquire("db", "b"), acquire("db", "a", shared, wait)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newFixture(t)
 			r.doBatch(before...)
-			for _, retry := range []Command{acquire("db", "a"), acquire("db", "a", wait), acquire("db", "a", limit(2))} {
+			a := "a"
+			if before[0].Op == OpCreateLease {
+				a = explicitLease
+			}
+			for _, retry := range []Command{acquire("db", a), acquire("db", a, wait), acquire("db", a, limit(2))} {
 				if got := r.want(r.do(retry), LeaseMismatch); got.InvalidParam != "limit" {
 					t.Errorf("invalid parameter = %q, want limit", got.InvalidParam)
 				}
@@ -110,8 +114,9 @@ func TestAcquire_RetriedWithAnotherLimit_IsRejected(t *testing.T) {
 
 // The ID comes from an outcome_unknown whose command never reached the log.
 func TestAcquire_RetryWithGeneratedID_CreatesLease(t *testing.T) {
-	const generated = GeneratedIDPrefix + "x"
-	for _, original := range []Command{acquire("db", generated), campaign("db", generated), create(generated)} {
+	const implicit = GeneratedIDPrefix + "x"
+	for _, original := range []Command{acquire("db", implicit), campaign("db", implicit), create(explicitLease)} {
+		generated := shortName(original.Lease)
 		r := newFixture(t)
 		r.want(r.do(renew("db", generated)), LeaseEnded)
 		r.want(r.do(onLease(OpRenewLease, generated)), LeaseEnded)
@@ -128,10 +133,30 @@ func TestAcquire_RetryWithGeneratedID_CreatesLease(t *testing.T) {
 	}
 }
 
-func TestAcquire_UnknownConsulSession_CreatesNoLease(t *testing.T) {
+func TestAcquire_ForgottenExplicitLease_CreatesNothing(t *testing.T) {
+	for _, lease := range []string{explicitLease, consulSession} {
+		r := newFixture(t)
+		r.want(r.do(create(lease)), OK)
+		r.wantHeld(r.do(acquire("a", lease)))
+		r.tick(time.Minute)
+		r.tick(TombstoneTTL + time.Minute)
+		for _, c := range []Command{
+			acquire("b", lease), acquire("b", lease, callerChosenID), acquire("b", lease, wait, hold, attempt(1)),
+			acquire("b", lease, extraNames("c")), acquire("b", lease, round("mon")), campaign("e", lease),
+		} {
+			if got := r.want(r.do(c), LeaseEnded); got.Detail != DetailUnknownExplicitLease {
+				t.Errorf("%s: got %+v", formatCommand(&c), got)
+			}
+			if r.s.leases.Len()+r.s.claims.Len()+r.s.tombstones.len()+r.s.roundHistories.Len() != 0 {
+				t.Fatalf("%s has changed the state", formatCommand(&c))
+			}
+		}
+	}
+}
+
+func TestCreateLease_ImplicitID_IsRejected(t *testing.T) {
 	r := newFixture(t)
-	r.want(r.do(acquire("db", consulSession, callerChosenID)), LeaseEnded)
-	r.want(r.do(create(consulSession, callerChosenID)), LeaseEnded)
+	r.want(r.do(create("implicit")), InvalidLease)
 }
 
 // The result of the withdrawal is authoritative, even if the wait has timed out.
@@ -175,12 +200,12 @@ func TestDisconnect_ReleasesGrant(t *testing.T) {
 
 func TestDisconnect_ExplicitLease_ReleasesOnlyClaim(t *testing.T) {
 	r := newFixture(t)
-	r.do(create("s"))
-	r.do(acquire("a", "s"))
-	r.do(acquire("db", "s", attempt(1)))
-	r.do(disconnect("db", "s", 1))
+	r.do(create(explicitLease))
+	r.do(acquire("a", explicitLease))
+	r.do(acquire("db", explicitLease, attempt(1)))
+	r.do(disconnect("db", explicitLease, 1))
 	r.wantHolders("db")
-	r.wantHolders("a", "s")
+	r.wantHolders("a", explicitLease)
 }
 
 // This test checks property P9 in every order in which the log may contain the commands. Each withdrawal cancels only

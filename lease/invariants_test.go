@@ -38,12 +38,12 @@ func TestCheckInvariants_DetectsEachViolation(t *testing.T) {
 		{"lease deleted but its deadline kept", func(s *State) { s.leases.Delete(firstLease(s).id) }},
 		{"lease with a nonexistent claim", func(s *State) {
 			r := firstLease(s)
-			r.explicit, r.claims = true, r.claims.with(1<<40)
+			r.claims = r.claims.with(1 << 40)
 			s.leases.Set(r)
 		}},
 		{"lease with a duplicate claim", func(s *State) {
-			r := firstLease(s)
-			r.explicit, r.claims = true, r.claims+r.claims
+			r, _ := s.leases.Get(id("pair"))
+			r.claims += r.claims
 			s.leases.Set(r)
 		}},
 		{"implicit lease without a claim", func(s *State) { r := firstLease(s); r.claims = ""; s.leases.Set(r) }},

@@ -12,7 +12,7 @@ func TestLimits_ComeFromClusterSettings(t *testing.T) {
 	t.Run("shortest ttl", func(t *testing.T) {
 		r := newFixture(t, func(s *Settings) { s.MinTTL = 5 * time.Second })
 		r.want(r.do(acquire("db", "a", ttl(5*time.Second-1))), InvalidTTL)
-		r.want(r.do(create("a", ttl(5*time.Second-1))), InvalidTTL)
+		r.want(r.do(create(explicitLease, ttl(5*time.Second-1))), InvalidTTL)
 		r.wantHeld(r.do(acquire("db", "a", ttl(5*time.Second))))
 	})
 	t.Run("waiters of a name", func(t *testing.T) {
@@ -26,28 +26,28 @@ func TestLimits_ComeFromClusterSettings(t *testing.T) {
 	})
 	t.Run("leases", func(t *testing.T) {
 		r := newFixture(t, func(s *Settings) { s.MaxLeases = 2 })
-		r.do(create("s"))
+		r.do(create(explicitLease))
 		r.wantHeld(r.do(acquire("a", "a")))
 		r.want(r.do(acquire("b", "b")), TooManyLeases)
-		r.want(r.do(create("t")), TooManyLeases)
-		r.wantHeld(r.do(acquire("b", "s"))) // no new lease
+		r.want(r.do(create(otherExplicitLease)), TooManyLeases)
+		r.wantHeld(r.do(acquire("b", explicitLease))) // no new lease
 		r.want(r.do(renew("a", "a")), OK)
 		r.want(r.do(release("a", "a")), OK)
 		r.wantHeld(r.do(acquire("a", "c")))
 	})
 	t.Run("tombstones", func(t *testing.T) {
 		r := newFixture(t, func(s *Settings) { s.MaxTombstones = 3 })
-		r.do(create("s"))
+		r.do(create(explicitLease))
 		for _, lease := range []string{"a", "b"} {
 			r.wantHeld(r.do(acquire("db", lease)))
 			r.want(r.do(release("db", lease)), OK)
 		}
 		r.want(r.do(acquire("db", "c")), TooManyLeases)
-		r.want(r.do(create("t")), TooManyLeases)
+		r.want(r.do(create(otherExplicitLease)), TooManyLeases)
 		r.restore()
 		r.want(r.do(acquire("db", "a")), LeaseEnded)
-		r.want(r.do(acquire("db", "s")), TooManyLeases)
-		r.want(r.do(onLease(OpRevokeLease, "s")), OK)
+		r.want(r.do(acquire("db", explicitLease)), TooManyLeases)
+		r.want(r.do(onLease(OpRevokeLease, explicitLease)), OK)
 		r.tick(TombstoneTTL)
 		r.want(r.do(acquire("db", "c")), TooManyLeases)
 		r.tick(1)
@@ -55,19 +55,19 @@ func TestLimits_ComeFromClusterSettings(t *testing.T) {
 	})
 	t.Run("names of a lease", func(t *testing.T) {
 		r := newFixture(t)
-		r.do(create("s"))
-		r.doBatch(makeCommands(MaxClaimsPerLease, func(i int) Command { return acquire(fmt.Sprint("n", i), "s") })...)
-		r.want(r.do(acquire("more", "s")), LeaseMismatch) // a permanent error, so that clients do not retry
-		r.wantHeld(r.do(acquire("n0", "s")))              // no new claim
-		r.want(r.do(release("n0", "s", token(firstToken+1))), OK)
-		r.wantHeld(r.do(acquire("more", "s")))
+		r.do(create(explicitLease))
+		r.doBatch(makeCommands(MaxClaimsPerLease, func(i int) Command { return acquire(fmt.Sprint("n", i), explicitLease) })...)
+		r.want(r.do(acquire("more", explicitLease)), LeaseMismatch) // a permanent error, so that clients do not retry
+		r.wantHeld(r.do(acquire("n0", explicitLease)))              // no new claim
+		r.want(r.do(release("n0", explicitLease, token(firstToken+1))), OK)
+		r.wantHeld(r.do(acquire("more", explicitLease)))
 	})
 	t.Run("bytes", func(t *testing.T) {
 		r := newFixture(t, func(s *Settings) { s.MaxStateBytes = 2000 })
 		big := MetadataPair{"k", strings.Repeat("v", 1000)}
 		r.wantHeld(r.do(acquire("a", "a", metadata(big))))
 		r.want(r.do(acquire("b", "b", metadata(big))), TooManyLeases)
-		r.want(r.do(create("b", metadata(big))), TooManyLeases)
+		r.want(r.do(create(explicitLease, metadata(big))), TooManyLeases)
 		r.do(release("a", "a"))
 		if b := r.s.Counts().StateBytes; b != 0 {
 			t.Fatalf("%d bytes are left", b)

@@ -39,12 +39,13 @@ func (f *fixture) listLeases(q Query) (lines []string, pages int) {
 
 func TestQueryLeaseList_ListsEachVisibleLeaseOnce(t *testing.T) {
 	r := newFixture(t)
-	r.do(create("empty", owner("empty")))
-	r.do(create("ended"))
-	r.do(onLease(OpRevokeLease, "ended"))
-	r.do(create("both", owner("both")))
-	r.wantHeld(r.do(acquire("pay/1", "both")))
-	r.wantHeld(r.do(acquire("web/1", "both")))
+	const empty, ended, both = ExplicitIDPrefix + "empty", ExplicitIDPrefix + "ended", ExplicitIDPrefix + "both"
+	r.do(create(empty, owner("empty")))
+	r.do(create(ended))
+	r.do(onLease(OpRevokeLease, ended))
+	r.do(create(both, owner("both")))
+	r.wantHeld(r.do(acquire("pay/1", both)))
+	r.wantHeld(r.do(acquire("web/1", both)))
 	r.do(acquire("web/1", "waiter", owner("waiter"), wait))
 	r.do(acquire("pay/2", "multi", owner("multi"), func(c *Command) { c.ExtraNames = []string{"web/2"} }))
 	r.do(campaign("web-x", "leader", owner("leader")))
@@ -81,7 +82,7 @@ func TestQueryLeaseList_Cursor_CannotBeDerivedFromID(t *testing.T) {
 	cursor := func(salt uint64) string {
 		r := newFixture(t)
 		r.s.tombstoneSalt, r.s.tombstones.salt = salt, salt
-		r.doBatch(create("a"), create("b"))
+		r.doBatch(create(explicitLease), create(otherExplicitLease))
 		return r.s.Query(Query{Type: QueryLeaseList, PageSize: 1}).NextPageCursor
 	}
 	if got := cursor(1); got == cursor(2) {

@@ -231,7 +231,7 @@ func (mr *modelRunner) compareState() {
 			s.claims.Len(), s.lastToken, len(w.leases), len(w.claims), len(w.tombstones), len(w.sessions), w.token)
 	}
 	for _, l := range w.leases {
-		if r, ok := s.leases.Get(l.id); !ok || r.deadline != l.deadline || r.explicit != l.explicit {
+		if r, ok := s.leases.Get(l.id); !ok || r.deadline != l.deadline || r.id.isExplicit() != l.explicit {
 			mr.fatalf("lease %s: got %+v, model has %+v", l.id, r, l)
 		}
 		mr.compareListedClaims(l)
@@ -313,7 +313,7 @@ var (
 	allNames = []resourceKey{{KindLock, "a"}, {KindLock, "b"}, {KindLock, "c"}, {KindElection, "a"}}
 	allNodes = []string{"n1", "n2", "n3"}
 	together = [][]string{{"a", "b"}, {"a", "c"}, {"b", "c"}, {"a", "b", "c"}}
-	allIDs   = []ID{id("s1"), id(consulSession), id("i1"), id("i2"), id("i3"), id("i4"), id("i5"), id("sl_1")}
+	allIDs   = []ID{id(explicitLease), id(consulSession), id("i1"), id("i2"), id("i3"), id("i4"), id("i5"), id("sl_1"), id(otherExplicitLease)}
 	allOps   = []Op{OpAcquire, OpAcquire, OpAcquire, OpAcquire, OpAcquire, OpRelease, OpRelease, OpRelease, OpRenew,
 		OpEndWait, OpDisconnect, OpDisconnect, OpDetach, OpEndSilentHold, OpTransfer,
 		OpCreateLease, OpCreateLease, OpRenewLease, OpRevokeLease, OpForceRelease, OpForceRelease, OpKeepAlive, OpOpenSession, OpConfigure, OpStoreLockValue, OpStoreLockValue, OpForgetRounds, OpRestore}
@@ -419,8 +419,8 @@ func (mr *modelRunner) newCommand() Command {
 	case OpCreateLease:
 		c.Owner, c.TTL = "o", pick(mr, "ttl", mr.style.ttls)
 		c.SpecifiedFields = FieldMask(rapid.IntRange(0, 7).Draw(mr.t, "given"))
-		if rapid.Bool().Draw(mr.t, "explicit") {
-			c.Lease = pick(mr, "explicit lease", allIDs[:2])
+		if !mr.oneIn("any ID", 8) {
+			c.Lease = id(pick(mr, "explicit lease", []string{explicitLease, otherExplicitLease, consulSession}))
 		}
 		mr.charge(&c)
 		return c

@@ -16,6 +16,8 @@ import (
 // A takes every successful response as a new deadline for all grants that it has received and not released. The invariant
 // is that each of these grants blocks its resource until that deadline, unless it was itself freed with immediate.
 //
+// A second invariant is that no acquire creates an explicit lease, even after the cluster has forgotten its ID.
+//
 // The model makes these assumptions:
 //
 //   - A waits for one request at a time. It may give up on the request before or after that is applied. One abandoned
@@ -24,6 +26,8 @@ import (
 //     from the response that names it or, as a standby does, from a read with the claims index of a renewal.
 //   - The requests of B and of the administrator take effect immediately.
 //   - The clock advances in steps of WaiterTTL. Tombstones may expire at any time, because a TTL can exceed theirs.
+//   - The cluster may lose its data, and with it an explicit lease. No grant is protected after that, so only the second
+//     invariant applies. A then sends no more requests to create its lease, because they would succeed.
 func TestPlainClient_EveryOrder_HasOneHolder(t *testing.T) {
 	a, b, e := resourceKey{KindLock, "a"}, resourceKey{KindLock, "b"}, resourceKey{KindElection, "e"}
 	searches := map[string]*plainSearch{
@@ -71,7 +75,9 @@ type plainResponse struct {
 
 // plainWorld is one state of the search.
 type plainWorld struct {
-	cluster clusterID
+	cluster  clusterID
+	dataLost bool
+	revived  bool // an acquire has created A's explicit lease
 
 	grants   [2]Token // received and not released
 	validFor ticks
@@ -104,11 +110,12 @@ type plainOutcome struct {
 	to           clusterID
 	response     plainResponse
 	indexChanged bool // of A's lease
+	revived      bool
 }
 
 // after returns the state that follows a transition of the cluster.
 func (w plainWorld) after(outcome plainOutcome) plainWorld {
-	w.cluster = outcome.to
+	w.cluster, w.revived = outcome.to, outcome.revived
 	if outcome.indexChanged {
 		w.indexIsCurrent, w.response.indexIsCurrent = false, false
 	}
@@ -126,18 +133,23 @@ type plainSearch struct {
 	explicit  bool
 	resources []resourceKey
 
-	graph       *clusterGraph    // stores the snapshots
-	holders     [][2]plainHolder // by clusterID and resource
-	reads       []plainResponse  // by clusterID, the grants that a read of A's lease lists
-	transitions map[plainTransition]plainOutcome
+	leases       [numClients]ID
+	emptyCluster clusterID
+	graph        *clusterGraph    // stores the snapshots
+	holders      [][2]plainHolder // by clusterID and resource
+	reads        []plainResponse  // by clusterID, the grants that a read of A's lease lists
+	transitions  map[plainTransition]plainOutcome
 }
 
 func (s *plainSearch) run(t *testing.T, maxSteps int) {
 	s.graph = newEmptyClusterGraph(t)
 	s.transitions = map[plainTransition]plainOutcome{}
+	s.leases = implicitLeases
 	f := newFixture(t)
 	if s.explicit {
-		f.want(f.do(create("A", ttl(ttlTicks.duration()))), OK)
+		s.leases[0] = id(explicitLease)
+		s.emptyCluster = s.intern(f.s)
+		f.want(f.do(create(explicitLease, owner("A"), ttl(ttlTicks.duration()))), OK)
 	}
 	nodes := []plainNode{{world: plainWorld{cluster: s.intern(f.s)}}}
 	if s.explicit {
@@ -174,6 +186,12 @@ func (s *plainSearch) run(t *testing.T, maxSteps int) {
 }
 
 func (s *plainSearch) findViolation(w *plainWorld) string {
+	if w.revived {
+		return "an acquire has revived the explicit lease of A"
+	}
+	if w.dataLost {
+		return ""
+	}
 	for i, token := range w.grants {
 		reliesOnIt := token != 0 && w.validFor > 0 && w.freedImmediately[i]&(1<<(token-firstToken)) == 0
 		if h := s.holders[w.cluster][i]; reliesOnIt && (h.token != token || h.expiresIn < w.validFor) {
@@ -234,7 +252,7 @@ func (s *plainSearch) allowedRequests(w *plainWorld) []plainRequest {
 	if w.retired {
 		return requests
 	}
-	if s.explicit {
+	if s.explicit && !w.dataLost {
 		requests = append(requests, plainRequest{op: OpCreateLease})
 	}
 	if w.validFor > 0 { // after a long wait, A first renews the lock itself
@@ -274,6 +292,19 @@ func (s *plainSearch) otherSteps(w plainWorld, visit func(string, plainRequest, 
 	apply := func(step string, r plainRequest, w plainWorld) {
 		visit(step, r, w.after(s.apply(w.cluster, r)))
 	}
+	if w.abandoned.op != 0 {
+		arrived := w
+		arrived.abandoned = plainRequest{}
+		apply("the cluster applies the delayed", w.abandoned, arrived)
+	}
+	if w.dataLost {
+		return // no other step affects a lease that does not exist
+	}
+	if s.explicit && w.abandoned.op != OpCreateLease {
+		lost := w.after(plainOutcome{to: s.emptyCluster, indexChanged: true})
+		lost.dataLost, lost.freedImmediately = true, [2]uint32{}
+		visit("the cluster loses its data", plainRequest{}, lost)
+	}
 	later := w
 	later.validFor = max(w.validFor, 1) - 1
 	later.response.validFor = max(w.response.validFor, 1) - 1 // A counts from when it sent the request
@@ -282,11 +313,6 @@ func (s *plainSearch) otherSteps(w plainWorld, visit func(string, plainRequest, 
 	}
 	apply("the tombstones expire", plainRequest{forget: true}, w)
 	apply("time passes", plainRequest{}, later)
-	if w.abandoned.op != 0 {
-		arrived := w
-		arrived.abandoned = plainRequest{}
-		apply("the cluster applies the delayed", w.abandoned, arrived)
-	}
 	last := uint8(len(s.resources) - 1)
 	apply("B completes its", plainRequest{op: OpAcquire, client: 1, resource: last}, w)
 	apply("B completes its", plainRequest{op: OpRelease, client: 1, resource: last}, w)
@@ -325,13 +351,16 @@ func (s *plainSearch) apply(from clusterID, r plainRequest) plainOutcome {
 	for _, session := range state.sessions.Scan { // the sidecar is always active enough for a handoff
 		session.lastUsed = entry.Now
 	}
-	indexBefore := readLeaseOfA(state).ClaimsIndex
+	indexBefore := s.readLeaseOfA(state).ClaimsIndex
+	_, wasAlive := state.lease(s.leases[0])
 	results, events := state.Apply(state.appliedIndex+1, 1, entry)
 	for _, e := range events {
 		s.graph.reached[eventOutcome(e.Type)] = true
 	}
 	outcome.to = s.intern(state)
-	outcome.indexChanged = readLeaseOfA(state).ClaimsIndex != indexBefore
+	outcome.indexChanged = s.readLeaseOfA(state).ClaimsIndex != indexBefore
+	_, alive := state.lease(s.leases[0])
+	outcome.revived = s.explicit && r.op == OpAcquire && alive && !wasAlive
 	if r.op != 0 {
 		outcome.response = s.summarize(r, &results[0])
 	}
@@ -341,12 +370,12 @@ func (s *plainSearch) apply(from clusterID, r plainRequest) plainOutcome {
 
 func (s *plainSearch) newCommand(r plainRequest, seq uint64) Command {
 	k, name := s.resources[r.resource], clientNames[r.client]
-	c := Command{Op: r.op, Kind: k.kind, Name: k.name, Lease: id(name), Token: r.token, AcquireAttemptID: uint64(r.attempt)}
+	c := Command{Op: r.op, Kind: k.kind, Name: k.name, Lease: s.leases[r.client], Token: r.token, AcquireAttemptID: uint64(r.attempt)}
 	switch r.op {
 	case OpRenewLease, OpRevokeLease:
-		c = onLease(r.op, name)
+		c = Command{Op: r.op, Lease: c.Lease}
 	case OpCreateLease:
-		c = create(name, ttl(ttlTicks.duration()), callerChosenID)
+		c = create(explicitLease, owner(name), ttl(ttlTicks.duration()), callerChosenID)
 	case OpDetach:
 		c.GrantWithheld = true
 	case OpForceRelease, OpTransfer:
@@ -373,12 +402,12 @@ func (s *plainSearch) summarize(r plainRequest, result *Result) plainResponse {
 	return response
 }
 
-func readLeaseOfA(state *State) *Result {
-	return state.Query(Query{Type: QueryLease, Lease: id("A")}).Lease
+func (s *plainSearch) readLeaseOfA(state *State) *Result {
+	return state.Query(Query{Type: QueryLease, Lease: s.leases[0]}).Lease
 }
 
 func (s *plainSearch) summarizeRead(state *State) (response plainResponse) {
-	for _, cl := range readLeaseOfA(state).Claims {
+	for _, cl := range s.readLeaseOfA(state).Claims {
 		if i := slices.Index(s.resources, resourceKey{cl.Kind, cl.Name}); cl.Token != 0 {
 			response.reported[i], response.tokens[i] = true, cl.Token
 		}
@@ -395,7 +424,7 @@ func (s *plainSearch) intern(state *State) clusterID {
 		}
 	}
 	g := s.graph
-	form := fmt.Sprint(canonicalForm(state), holders[0].token, holders[1].token, state.lastToken)
+	form := fmt.Sprint(canonicalForm(state, s.leases), holders[0].token, holders[1].token, state.lastToken)
 	if _, known := g.ids[form]; !known {
 		if err := state.CheckInvariants(); err != nil {
 			g.t.Fatal(err)

@@ -51,7 +51,7 @@ type observedGrant struct {
 func newExclusionChecker(t *testing.T, seed uint64) *exclusionChecker {
 	random := rand.New(rand.NewPCG(seed, 1))
 	b := &exclusionChecker{fixture: newFixture(t, func(s *Settings) { s.MaxWaiters = 4 }), random: random,
-		leases:      []string{"x", "y", "z", "explicit"}[:2+random.IntN(3)],
+		leases:      []string{"x", "y", "z", explicitLease}[:2+random.IntN(3)],
 		ttls:        []time.Duration{15 * time.Second, MaxTTL}[random.IntN(2):],
 		lastAcquire: map[ID]Command{}, held: map[grantKey]observedGrant{}}
 	return b
@@ -142,7 +142,7 @@ func (ec *exclusionChecker) nextCommand() Command {
 		c.ForceRelease = oneOf(ec, false, true)
 		return c
 	}
-	if lease == "explicit" {
+	if lease == explicitLease {
 		return create(lease, ttl(MaxTTL))
 	}
 	last, asked := ec.lastAcquire[id(lease)]

@@ -66,7 +66,7 @@ func TestElection_StandbyWasGivenDeadline_KeepsIt(t *testing.T) {
 		"hold, then renewal":      {standby("next"), renew("e", "next", election)},
 		"renewal between holds":   {standby("next"), onLease(OpRenewLease, "next"), renewHolds(nil, "next")},
 		"renewal, then two holds": {standby("next"), renew("e", "next", election), standby("next", attempt(2)), standby("next")},
-		"explicit lease":          {create("next", ttl(2*time.Minute)), plainCampaign},
+		"explicit lease":          {create(explicitLease, owner("next"), ttl(2*time.Minute)), with(plainCampaign, []option{withLease(explicitLease)})},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newFixture(t)

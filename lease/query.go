@@ -209,7 +209,7 @@ func (s *stateReader) leaseResult(r *leaseRecord) Result {
 		Owner:         r.owner,
 		TTL:           r.ttl,
 		RemainingTTL:  max(0, r.deadline.Sub(s.clock)),
-		ExplicitLease: r.explicit,
+		ExplicitLease: r.id.isExplicit(),
 		ClaimsIndex:   r.claimsIndex,
 	}
 }

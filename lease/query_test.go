@@ -134,9 +134,9 @@ func TestClaimStateOf_ReportsEachState(t *testing.T) {
 
 func TestQueryLease_ReturnsClaims(t *testing.T) {
 	r := newFixture(t)
-	r.do(create("s", metadata(MetadataPair{"pod", "x"})))
-	r.do(acquire("db", "s"))
-	got := r.s.Query(Query{Type: QueryLease, Lease: id("s")})
+	r.do(create(explicitLease, metadata(MetadataPair{"pod", "x"})))
+	r.do(acquire("db", explicitLease))
+	got := r.s.Query(Query{Type: QueryLease, Lease: id(explicitLease)})
 	if got.Code != OK || !got.Lease.ExplicitLease || got.Lease.Metadata[0].Value != "x" || len(got.Lease.Claims) != 1 ||
 		got.Lease.Claims[0].Token == 0 {
 		t.Fatalf("%+v", got.Lease)

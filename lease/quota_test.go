@@ -13,11 +13,11 @@ func TestQuota_LeaseOrClaimEnds_FreesQuota(t *testing.T) {
 	other := func(c *Command) { c.APIKeyName, c.APIKeyQuota = "jobs", 1 }
 	grant := r.wantHeld(r.do(acquire("a", "a", quota)))
 	r.wantQueued(r.do(acquire("a", "waiting", quota, wait)), 1)
-	r.want(r.do(create("explicit", quota)), OK)
+	r.want(r.do(create(explicitLease, quota)), OK)
 	r.restore()
 	r.want(r.do(acquire("b", "b", quota)), QuotaExceeded)
-	r.want(r.do(create("b", quota)), QuotaExceeded)
-	r.want(r.do(acquire("b", "explicit", quota)), QuotaExceeded)
+	r.want(r.do(create(otherExplicitLease, quota)), QuotaExceeded)
+	r.want(r.do(acquire("b", explicitLease, quota)), QuotaExceeded)
 	r.wantHeld(r.do(acquire("a", "a", quota))) // a retry is not charged again
 	r.wantHeld(r.do(acquire("c", "c", other)))
 	r.want(r.do(acquire("d", "d", other)), QuotaExceeded)
@@ -25,7 +25,7 @@ func TestQuota_LeaseOrClaimEnds_FreesQuota(t *testing.T) {
 
 	r.want(r.do(forceRelease("a", grant.Token)), OK)
 	r.want(r.do(acquire("b", "b", quota)), QuotaExceeded) // the revoked claim still counts
-	r.want(r.do(onLease(OpRevokeLease, "explicit")), OK)
+	r.want(r.do(onLease(OpRevokeLease, explicitLease)), OK)
 	r.wantHeld(r.do(acquire("b", "b", quota)))
 	r.tick(time.Minute) // all leases expire
 	if len(r.s.quotaUsageByAPIKey) != 0 {
@@ -91,7 +91,7 @@ func TestQuota_LargeQuota_LeavesRoomForOthers(t *testing.T) {
 	key := func(c *Command) { c.APIKeyName, c.APIKeyQuota = "busy", 1000 }
 	election := func(c *Command) { c.Kind = KindElection }
 	for name, grow := range map[string]func(name string) Command{
-		"leases": func(name string) Command { return create("more"+name, key) },
+		"leases": func(name string) Command { return create(ExplicitIDPrefix+name, key) },
 		"metadata": func(name string) Command {
 			return acquire("more"+name, "more"+name, key, metadata(MetadataPair{"k", large + large}))
 		},
@@ -132,10 +132,10 @@ func TestQuota_LargeQuota_LeavesRoomForOthers(t *testing.T) {
 func TestQuota_ExplicitLeaseReleasesManyLocks_LeavesTombstonesForOthers(t *testing.T) {
 	r := newFixture(t, func(s *Settings) { s.MaxTombstones = 40 })
 	busy := func(c *Command) { c.APIKeyName = "busy" }
-	r.want(r.do(create("explicit", busy)), OK)
+	r.want(r.do(create(explicitLease, busy)), OK)
 	releases := makeCommands(13, func(i int) Command {
-		c := release(fmt.Sprint("lock", i), "explicit")
-		c.Token = r.wantHeld(r.do(acquire(c.Name, "explicit", busy))).Token
+		c := release(fmt.Sprint("lock", i), explicitLease)
+		c.Token = r.wantHeld(r.do(acquire(c.Name, explicitLease, busy))).Token
 		return c
 	})
 	for i := 0; r.do(acquire("db", fmt.Sprint(i, "n"), busy)).Code == OK; i++ {

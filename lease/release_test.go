@@ -52,51 +52,51 @@ func TestRelease_Stale_NeverFreesNewerGrant(t *testing.T) {
 	})
 	t.Run("the same explicit lease's newer grant", func(t *testing.T) {
 		r := newFixture(t)
-		r.do(create("s"))
-		first := r.wantHeld(r.do(acquire("db", "s"))).Token
-		r.want(r.do(release("db", "s", token(first))), OK)
-		r.wantHeld(r.do(acquire("db", "s")))
-		if got := r.want(r.do(release("db", "s", token(first))), OK); got.Token != first {
+		r.do(create(explicitLease))
+		first := r.wantHeld(r.do(acquire("db", explicitLease))).Token
+		r.want(r.do(release("db", explicitLease, token(first))), OK)
+		r.wantHeld(r.do(acquire("db", explicitLease)))
+		if got := r.want(r.do(release("db", explicitLease, token(first))), OK); got.Token != first {
 			t.Fatalf("%+v", got)
 		}
-		r.wantHolders("db", "s")
+		r.wantHolders("db", explicitLease)
 	})
 	t.Run("the same explicit lease's newer place in the queue", func(t *testing.T) {
 		r := newFixture(t)
-		r.do(create("s"))
-		first := r.wantHeld(r.do(acquire("db", "s"))).Token
-		r.want(r.do(release("db", "s", token(first))), OK)
+		r.do(create(explicitLease))
+		first := r.wantHeld(r.do(acquire("db", explicitLease))).Token
+		r.want(r.do(release("db", explicitLease, token(first))), OK)
 		r.do(acquire("db", "b"))
-		r.do(acquire("db", "s", wait))
-		r.want(r.do(release("db", "s", token(first))), OK)
-		r.wantQueue("db", "s")
-		r.want(r.do(release("db", "s", token(first+77))), StaleToken)
-		r.wantQueue("db", "s")
-		r.want(r.do(release("db", "s")), OK) // without a token, this releases the waiting claim
+		r.do(acquire("db", explicitLease, wait))
+		r.want(r.do(release("db", explicitLease, token(first))), OK)
+		r.wantQueue("db", explicitLease)
+		r.want(r.do(release("db", explicitLease, token(first+77))), StaleToken)
+		r.wantQueue("db", explicitLease)
+		r.want(r.do(release("db", explicitLease)), OK) // without a token, this releases the waiting claim
 		r.wantQueue("db")
 	})
 }
 
 func TestRelease_ExplicitLease_RequiresToken(t *testing.T) {
 	r := newFixture(t)
-	r.do(create("s"))
-	grant := r.wantHeld(r.do(acquire("db", "s")))
-	r.want(r.do(release("db", "s")), TokenRequired)
-	r.want(r.do(release("db", "s", token(grant.Token+1))), StaleToken)
-	r.want(r.do(release("other", "s", token(grant.Token))), NotHolder)
-	r.wantHolders("db", "s")
-	r.want(r.do(release("db", "s", token(grant.Token))), OK)
+	r.do(create(explicitLease))
+	grant := r.wantHeld(r.do(acquire("db", explicitLease)))
+	r.want(r.do(release("db", explicitLease)), TokenRequired)
+	r.want(r.do(release("db", explicitLease, token(grant.Token+1))), StaleToken)
+	r.want(r.do(release("other", explicitLease, token(grant.Token))), NotHolder)
+	r.wantHolders("db", explicitLease)
+	r.want(r.do(release("db", explicitLease, token(grant.Token))), OK)
 	r.wantHolders("db")
-	r.want(r.do(onLease(OpRenewLease, "s")), OK) // the lease is still alive
+	r.want(r.do(onLease(OpRenewLease, explicitLease)), OK) // the lease is still alive
 }
 
 func TestRelease_ExplicitLease_IsIdempotentForOneMinute(t *testing.T) {
 	r := newFixture(t)
-	r.do(create("s", ttl(time.Hour)))
-	first := release("db", "s", token(r.wantHeld(r.do(acquire("db", "s"))).Token))
+	r.do(create(explicitLease, ttl(time.Hour)))
+	first := release("db", explicitLease, token(r.wantHeld(r.do(acquire("db", explicitLease))).Token))
 	r.want(r.do(first), OK)
 	for range 2 * HistoryLength {
-		r.want(r.do(release("db", "s", token(r.wantHeld(r.do(acquire("db", "s"))).Token))), OK)
+		r.want(r.do(release("db", explicitLease, token(r.wantHeld(r.do(acquire("db", explicitLease))).Token))), OK)
 	}
 	r.tick(TombstoneTTL)
 	r.restore()
@@ -107,21 +107,21 @@ func TestRelease_ExplicitLease_IsIdempotentForOneMinute(t *testing.T) {
 
 func TestRelease_ManyLocksRetried_IsIdempotent(t *testing.T) {
 	r := newFixture(t)
-	r.do(create("s"))
+	r.do(create(explicitLease))
 	var grants []Result
 	for i := range 50 {
-		grants = append(grants, r.wantHeld(r.do(acquire(fmt.Sprint("disk-", i), "s"))))
+		grants = append(grants, r.wantHeld(r.do(acquire(fmt.Sprint("disk-", i), explicitLease))))
 	}
 	lost := grants[0]
 	r.want(r.do(forceRelease("disk-0", lost.Token, immediate)), OK)
 	r.do(acquire("disk-1", "next", wait))
 	for range 2 { // the retries arrive through another node
 		for i, g := range grants[1:] {
-			r.want(r.do(release(fmt.Sprint("disk-", i+1), "s", token(g.Token))), OK)
+			r.want(r.do(release(fmt.Sprint("disk-", i+1), explicitLease, token(g.Token))), OK)
 		}
 	}
-	r.want(r.do(release("disk-0", "s", token(lost.Token))), LeaseEnded)
-	r.want(r.do(release("disk-2", "s", token(grants[1].Token))), LeaseEnded)
+	r.want(r.do(release("disk-0", explicitLease, token(lost.Token))), LeaseEnded)
+	r.want(r.do(release("disk-2", explicitLease, token(grants[1].Token))), LeaseEnded)
 	r.wantHolders("disk-1", "next")
 }
 
@@ -137,7 +137,7 @@ func TestLease_UsedForOtherResource_IsRejected(t *testing.T) {
 	r := newFixture(t)
 	r.do(acquire("db", "a"))
 	for _, c := range []Command{acquire("web", "a"), renew("web", "a"), release("web", "a"), disconnect("web", "a", 1),
-		campaign("db", "a"), create("a")} {
+		campaign("db", "a")} {
 		r.want(r.do(c), LeaseMismatch)
 	}
 	r.wantHolders("db", "a")
@@ -145,39 +145,39 @@ func TestLease_UsedForOtherResource_IsRejected(t *testing.T) {
 
 func TestRevokeLease_ReleasesAllClaims(t *testing.T) {
 	r := newFixture(t)
-	r.do(create("s"))
-	r.do(acquire("a", "s"))
+	r.do(create(explicitLease))
+	r.do(acquire("a", explicitLease))
 	r.do(acquire("b", "x"))
-	r.do(acquire("b", "s", wait))
-	r.do(campaign("e", "s"))
+	r.do(acquire("b", explicitLease, wait))
+	r.do(campaign("e", explicitLease))
 	r.do(acquire("a", "next", wait))
-	if got := r.renewAndRead("s"); len(got) != 3 || got[1].State != ClaimWaiting || got[2].Kind != KindElection {
+	if got := r.renewAndRead(explicitLease); len(got) != 3 || got[1].State != ClaimWaiting || got[2].Kind != KindElection {
 		t.Fatalf("claims %+v", got)
 	}
-	if a := r.s.Query(Query{Type: QueryLease, Lease: id("s")}); a.Lease.Claims[1].QueuePosition != 1 {
+	if a := r.s.Query(Query{Type: QueryLease, Lease: id(explicitLease)}); a.Lease.Claims[1].QueuePosition != 1 {
 		t.Fatalf("places %+v", a.Lease.Claims)
 	}
-	r.want(r.do(onLease(OpRevokeLease, "s")), OK)
+	r.want(r.do(onLease(OpRevokeLease, explicitLease)), OK)
 	r.wantHolders("a", "next")
 	r.wantQueue("b")
-	r.want(r.do(onLease(OpRevokeLease, "s")), OK) // retry
-	if got := r.want(r.do(renew("a", "s")), LeaseEnded); got.EndReason != ReasonReleased {
+	r.want(r.do(onLease(OpRevokeLease, explicitLease)), OK) // retry
+	if got := r.want(r.do(renew("a", explicitLease)), LeaseEnded); got.EndReason != ReasonReleased {
 		t.Fatalf("%+v", got)
 	}
 }
 
 func TestRevokeLease_Forced_BlocksLocksUntilDeadline(t *testing.T) {
 	r := newFixture(t)
-	r.do(create("s"))
-	r.do(acquire("a", "s"))
+	r.do(create(explicitLease))
+	r.do(acquire("a", explicitLease))
 	r.tick(5 * time.Second)
-	c := onLease(OpRevokeLease, "s")
+	c := onLease(OpRevokeLease, explicitLease)
 	c.ForceRelease, c.Message = true, "its holder may not know"
 	r.want(r.do(c), OK)
 	if got := r.want(r.do(acquire("a", "next")), LockHeld); got.RetryAfter != 10*time.Second {
 		t.Errorf("%+v", got)
 	}
-	if got := r.want(r.do(onLease(OpRenewLease, "s")), LeaseEnded); got.EndReason != ReasonForceReleased || got.Message != c.Message {
+	if got := r.want(r.do(onLease(OpRenewLease, explicitLease)), LeaseEnded); got.EndReason != ReasonForceReleased || got.Message != c.Message {
 		t.Errorf("%+v", got)
 	}
 	r.tick(10 * time.Second)
@@ -307,10 +307,9 @@ func TestForceRelease_Immediate_FreesLock(t *testing.T) {
 func TestForceRelease_AnotherLease_IsStale(t *testing.T) {
 	r := newFixture(t)
 	grant := r.wantHeld(r.do(acquire("job", "a"))).Token
-	by := func(lease string) option { return func(c *Command) { c.Lease = id(lease) } }
-	r.want(r.do(forceRelease("job", grant, by("b"))), StaleToken)
+	r.want(r.do(forceRelease("job", grant, withLease("b"))), StaleToken)
 	r.want(r.do(renew("job", "a")), OK)
-	r.want(r.do(forceRelease("job", grant, by("a"))), OK)
+	r.want(r.do(forceRelease("job", grant, withLease("a"))), OK)
 	r.want(r.do(renew("job", "a")), LeaseEnded)
 }
 
@@ -340,17 +339,17 @@ func TestForceRelease_HolderMayWork_KeepsLockUntilDeadline(t *testing.T) {
 // all releases through another node.
 func TestRelease_BatchRetriedAfterFailover_IsIdempotent(t *testing.T) {
 	r := newFixture(t)
-	r.do(create("s", ttl(time.Minute)))
+	r.do(create(explicitLease, ttl(time.Minute)))
 	var tokens []Token
 	for i := range 20 {
-		tokens = append(tokens, r.wantHeld(r.do(acquire(fmt.Sprint("disk-", i), "s", owner("s"), func(c *Command) { c.SpecifiedFields = 0 }))).Token)
+		tokens = append(tokens, r.wantHeld(r.do(acquire(fmt.Sprint("disk-", i), explicitLease, owner(explicitLease), func(c *Command) { c.SpecifiedFields = 0 }))).Token)
 	}
 	for i := range 20 {
-		r.want(r.do(release(fmt.Sprint("disk-", i), "s", token(tokens[i]))), OK)
+		r.want(r.do(release(fmt.Sprint("disk-", i), explicitLease, token(tokens[i]))), OK)
 	}
 	other := r.openSession("n2")
 	for i := range 20 {
-		if got := r.do(release(fmt.Sprint("disk-", i), "s", token(tokens[i]), from(other))); got.Code != OK {
+		if got := r.do(release(fmt.Sprint("disk-", i), explicitLease, token(tokens[i]), from(other))); got.Code != OK {
 			t.Errorf("release %d, repeated through another sidecar: %s (%d)", i, got.Code, got.Detail)
 		}
 	}
@@ -360,14 +359,14 @@ func TestAcquire_Reclaim_FreesOnlyOwnRevokedClaim(t *testing.T) {
 	reclaim := func(c *Command) { c.ReclaimRevoked = true }
 	closed := func(t *testing.T) *fixture {
 		r := newFixture(t)
-		r.doBatch(create(consulSession), create("other"))
+		r.doBatch(create(consulSession), create(explicitLease))
 		r.do(forceRelease("db", r.wantHeld(r.do(acquire("db", consulSession))).Token))
 		return r
 	}
 	t.Run("own lease", func(t *testing.T) {
 		r := closed(t)
 		r.want(r.do(acquire("db", consulSession)), LockHeld)
-		r.want(r.do(acquire("db", "other", reclaim)), LockHeld)
+		r.want(r.do(acquire("db", explicitLease, reclaim)), LockHeld)
 		r.wantHeld(r.do(acquire("db", consulSession, reclaim)))
 	})
 	t.Run("a waiter came first", func(t *testing.T) {

@@ -99,14 +99,14 @@ func TestQuery_MaxBytes_ReturnsWholeResultOrOnlyItsIndex(t *testing.T) {
 func TestRenewLease_LargestLease_HasSmallResult(t *testing.T) {
 	for kind, limit := range map[ResourceKind]int{KindLock: 100, KindElection: SmallResultBytes} {
 		r := newFixture(t)
-		creation := create("a", metadata(MetadataPair{"k", strings.Repeat("x", MaxMetadataBytes-1)}))
+		creation := create(explicitLease, metadata(MetadataPair{"k", strings.Repeat("x", MaxMetadataBytes-1)}))
 		r.want(r.do(creation), OK)
 		for i := range MaxClaimsPerLease {
-			c := acquire(fmt.Sprintf("%0*d", MaxNameLen, i), "a")
+			c := acquire(fmt.Sprintf("%0*d", MaxNameLen, i), explicitLease)
 			c.Kind, c.Wait = kind, true
 			r.wantHeld(r.applyUnchecked(r.assignID(c))[0])
 		}
-		for _, c := range []Command{onLease(OpRenewLease, "a"), creation} {
+		for _, c := range []Command{onLease(OpRenewLease, explicitLease), creation} {
 			result := r.do(c)
 			r.want(result, OK)
 			if size := len(AppendMessage(nil, &result)); size > limit {
@@ -118,9 +118,9 @@ func TestRenewLease_LargestLease_HasSmallResult(t *testing.T) {
 
 func TestQueryLease_WithKind_ListsOnlyNamedClaim(t *testing.T) {
 	r := newFixture(t)
-	r.doBatch(create("s"), acquire("a", "s"), acquire("b", "s"), campaign("b", "s"))
+	r.doBatch(create(explicitLease), acquire("a", explicitLease), acquire("b", explicitLease), campaign("b", explicitLease))
 	for name, want := range map[string]int{"": 0, "b": 1, "c": 0} {
-		got := r.s.Query(Query{Type: QueryLease, Lease: id("s"), Kind: KindLock, Name: name}).Lease.Claims
+		got := r.s.Query(Query{Type: QueryLease, Lease: id(explicitLease), Kind: KindLock, Name: name}).Lease.Claims
 		if len(got) != want || want > 0 && got[0].Name != name {
 			t.Errorf("name %q: got %+v", name, got)
 		}

@@ -17,8 +17,8 @@ const (
 func newSharedLeaseFixture(t *testing.T) *fixture {
 	r := newFixture(t)
 	for _, c := range []Command{
-		create("s", ttl(5*time.Second)), acquire("a", "s"), acquire("b", "s"), campaign("e", "s"),
-		acquire("c", "other"), acquire("c", "s", wait), acquire("b", "waiter", wait), campaign("e", "standby"),
+		create(explicitLease, ttl(5*time.Second)), acquire("a", explicitLease), acquire("b", explicitLease), campaign("e", explicitLease),
+		acquire("c", "other"), acquire("c", explicitLease, wait), acquire("b", "waiter", wait), campaign("e", "standby"),
 	} {
 		r.want(r.do(c), OK)
 	}
@@ -34,16 +34,16 @@ func TestRevocation_ExplicitLease_EndsLeaseAndBlocksItsOtherLocks(t *testing.T) 
 		for how, free := range map[string]func(*fixture){
 			"deadline": func(r *fixture) { r.tick(time.Second) },
 			"release": func(r *fixture) {
-				r.want(r.do(release("b", "s")), TokenRequired)
-				r.want(r.do(release("b", "s", token(tokenOfB))), OK)
-				r.want(r.do(release("b", "s", token(tokenOfB))), OK)
-				r.want(r.do(release("c", "s")), LeaseEnded)
+				r.want(r.do(release("b", explicitLease)), TokenRequired)
+				r.want(r.do(release("b", explicitLease, token(tokenOfB))), OK)
+				r.want(r.do(release("b", explicitLease, token(tokenOfB))), OK)
+				r.want(r.do(release("c", explicitLease)), LeaseEnded)
 				r.wantQueued(r.do(campaign("e", "standby")), 1)
 			},
 			"release of the lease": func(r *fixture) {
-				r.want(r.do(Command{Op: OpRevokeLease, Lease: id("s"), APIKeyPrefixes: []string{"a", "b"}}), Forbidden)
-				r.want(r.do(onLease(OpRevokeLease, "s")), OK)
-				r.want(r.do(onLease(OpRevokeLease, "s")), OK)
+				r.want(r.do(Command{Op: OpRevokeLease, Lease: id(explicitLease), APIKeyPrefixes: []string{"a", "b"}}), Forbidden)
+				r.want(r.do(onLease(OpRevokeLease, explicitLease)), OK)
+				r.want(r.do(onLease(OpRevokeLease, explicitLease)), OK)
 				r.wantHeld(r.do(campaign("e", "standby")))
 			},
 		} {
@@ -52,18 +52,18 @@ func TestRevocation_ExplicitLease_EndsLeaseAndBlocksItsOtherLocks(t *testing.T) 
 				limited := revocation
 				limited.APIKeyPrefixes = []string{"a", "b", "e"}
 				r.want(r.do(limited), Forbidden)
-				r.want(r.do(onLease(OpRenewLease, "s")), OK)
+				r.want(r.do(onLease(OpRenewLease, explicitLease)), OK)
 
 				if got := r.want(r.do(revocation), OK).ReleasedClaims; len(got) != 4 {
 					t.Errorf("the result lists %+v, want all four claims", got)
 				}
 				r.restore()
-				for _, c := range []Command{onLease(OpRenewLease, "s"), renew("b", "s"), acquire("d", "s"), create("s")} {
+				for _, c := range []Command{onLease(OpRenewLease, explicitLease), renew("b", explicitLease), acquire("d", explicitLease), create(explicitLease)} {
 					r.want(r.do(c), LeaseEnded)
 				}
 				r.wantQueue("c")
 				r.tick(4 * time.Second)
-				r.wantHolders("b", "s")
+				r.wantHolders("b", explicitLease)
 				free(r)
 				r.wantHolders("b", "waiter")
 			})
@@ -89,12 +89,12 @@ func TestForceRelease_ImmediateOnMultiLock_FreesOnlyNamedLock(t *testing.T) {
 	}
 }
 
-// Its client may not have noticed, and would take a new implicit lease with the same ID for the old one.
+// Its client may not have noticed, and may repeat the request that created the lease.
 func TestRevocation_ExplicitLease_KeepsItsIDUntilTheDeadline(t *testing.T) {
 	r := newFixture(t)
-	r.doBatch(create("s", ttl(time.Hour)), acquire("a", "s"))
+	r.doBatch(create(explicitLease, ttl(time.Hour)), acquire("a", explicitLease))
 	r.want(r.do(forceRelease("a", tokenOfA, immediate)), OK)
-	if _, alive := r.s.ClaimStateOf(KindLock, "a", id("s")); alive {
+	if _, alive := r.s.ClaimStateOf(KindLock, "a", id(explicitLease)); alive {
 		t.Error("waiters are told that the lease is alive")
 	}
 	if got := r.s.Query(Query{Type: QueryLeaseList, PageSize: 1}); got.Code != OK || len(got.Leases) > 0 {
@@ -103,12 +103,12 @@ func TestRevocation_ExplicitLease_KeepsItsIDUntilTheDeadline(t *testing.T) {
 	for range 2 {
 		r.tick(30 * time.Minute)
 		r.restore()
-		if got := r.want(r.do(acquire("b", "s")), LeaseEnded); got.EndReason != ReasonForceReleased {
+		if got := r.want(r.do(create(explicitLease)), LeaseEnded); got.EndReason != ReasonForceReleased {
 			t.Errorf("the reason is %v", got.EndReason)
 		}
 	}
 	r.tick(2 * TombstoneTTL)
-	r.wantHeld(r.do(acquire("b", "s")))
+	r.want(r.do(create(explicitLease)), OK)
 }
 
 // The first response may have been lost.

@@ -24,7 +24,6 @@ func TestAcquire_RevokedClaimRemains_NeedsNewLease(t *testing.T) {
 	r.tick(TombstoneTTL + time.Minute)
 	r.restore()
 	r.want(r.do(acquire("slots", "x", limit(2))), LeaseEnded)
-	r.want(r.do(create("x")), LeaseEnded)
 	r.tick(MaxTTL)
 	r.wantHeld(r.do(acquire("slots", "x", limit(2))))
 }

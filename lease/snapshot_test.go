@@ -16,9 +16,9 @@ import (
 // populate fills the state with every kind of data.
 func populate(r *fixture) {
 	r.t.Helper()
-	r.do(create("s", metadata(MetadataPair{"pod", "x"})))
-	r.do(create("revoked"))
-	old := r.do(acquire("db", "revoked")).Token
+	r.do(create(explicitLease, metadata(MetadataPair{"pod", "x"})))
+	r.do(create(otherExplicitLease))
+	old := r.do(acquire("db", otherExplicitLease)).Token
 	r.do(acquire("db", "b", wait, attempt(1)))
 	r.do(forceRelease("db", old))
 	for i, name := range []string{"mon", "tue", "wed"} {
@@ -195,7 +195,7 @@ func TestRestore_InvariantViolated_IsRejected(t *testing.T) {
 			s.claims.Delete(r.claims.at(0))
 		}},
 		{"a lease without an ID", func(s *State) {
-			r, _ := s.leases.Get(id("s"))
+			r, _ := s.leases.Get(id(explicitLease))
 			s.leases.Delete(r.id)
 			r.id = ""
 			s.leases.Set(r)
@@ -217,8 +217,8 @@ func TestRestore_InvariantViolated_IsRejected(t *testing.T) {
 func TestSnapshot_RejectedCommands_ContainsNoErrorText(t *testing.T) {
 	r := newFixture(t)
 	r.wantHeld(r.do(acquire("a", "x")))
-	r.do(create("s"))
-	for _, c := range []Command{acquire("bad\nname", "x"), acquire("b", "x"), acquire("a", "y"), release("a", "s"), renew("a", "s"),
+	r.do(create(explicitLease))
+	for _, c := range []Command{acquire("bad\nname", "x"), acquire("b", "x"), acquire("a", "y"), release("a", explicitLease), renew("a", explicitLease),
 		forceRelease("a", 1), acquire("a", "z", extraNames("b")), onLease(OpRenewLease, "unknown"), acquire("a", "x", ttl(MaxTTL))} {
 		if got := r.do(c); got.Code == OK {
 			t.Errorf("not rejected: %+v", c)

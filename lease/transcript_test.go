@@ -209,7 +209,7 @@ func (s *scriptRunner) parameter(c *Command, key, arg string, given bool, sideca
 	case !given && c.Name == "":
 		c.Name = key
 	case key == "by":
-		c.Lease, c.Owner = id(arg), arg
+		c.Lease, c.Owner = id(arg), strings.TrimPrefix(arg, ExplicitIDPrefix)
 	case key == "ttl":
 		c.SpecifiedFields |= FieldTTL
 		return duration(&c.TTL)

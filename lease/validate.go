@@ -32,6 +32,20 @@ func ValidateLeaseID(id ID) *ValidationError {
 	return nil
 }
 
+// ValidateExplicitLeaseID checks an ID that a client has chosen for a new explicit lease. The prefix is not secret, so it
+// does not count toward MinLeaseIDLen.
+func ValidateExplicitLeaseID(id ID) *ValidationError {
+	random, hasPrefix := strings.CutPrefix(string(id), ExplicitIDPrefix)
+	if hasPrefix && len(random) >= MinLeaseIDLen && ValidateLeaseID(id) == nil {
+		return nil
+	}
+	// The example is not a literal ID, because all clients that copied one would share a lease.
+	return &ValidationError{InvalidLease, "lease", fmt.Sprintf(
+		"the ID of an explicit lease must be %[1]s followed by %[2]d to %[3]d random characters from A-Z a-z 0-9 _ -; "+
+			"pass one such as %[1]s$(uuidgen), or omit lease to have one generated",
+		ExplicitIDPrefix, MinLeaseIDLen, MaxLeaseIDLen-len(ExplicitIDPrefix))}
+}
+
 // textRule specifies the allowed length of a string parameter in bytes, and the error to report.
 type textRule struct {
 	code           Code
@@ -170,6 +184,9 @@ func (c *Command) validateConfigure() *ValidationError {
 }
 
 func (c *Command) validateCreateLease() *ValidationError {
+	if !c.Lease.isExplicit() {
+		return &ValidationError{Code: InvalidLease, Param: "lease"}
+	}
 	if c.LockDelay != 0 && (c.LockDelay < 0 || c.LockDelay >= c.TTL) {
 		return &ValidationError{Code: InvalidTTL, Param: "ttl"}
 	}

@@ -347,11 +347,11 @@ func TestStore_DeletedWithOtherGrant_RejectsDelayedWrite(t *testing.T) {
 
 func TestLockDelay_Starts_DeletesEphemeralValuesAndBlocksLocks(t *testing.T) {
 	r := newFixture(t)
-	r.want(r.do(create("s", func(c *Command) { c.LockDelay = 15 * time.Second })), InvalidTTL)
-	r.want(r.do(create("s", func(c *Command) { c.LockDelay = 5 * time.Second })), OK)
-	r.doBatch(acquire("alive", "s", withWrite("yes", true)), acquire("config", "s", withWrite("kept", false)))
+	r.want(r.do(create(explicitLease, func(c *Command) { c.LockDelay = 15 * time.Second })), InvalidTTL)
+	r.want(r.do(create(explicitLease, func(c *Command) { c.LockDelay = 5 * time.Second })), OK)
+	r.doBatch(acquire("alive", explicitLease, withWrite("yes", true)), acquire("config", explicitLease, withWrite("kept", false)))
 	r.tick(9 * time.Second)
-	r.want(r.do(onLease(OpRenewLease, "s")), OK)
+	r.want(r.do(onLease(OpRenewLease, explicitLease)), OK)
 	r.tick(10*time.Second - 1)
 	r.wantValue("alive", "yes")
 	if next, _ := r.s.NextDeadline(); next != r.now+1 {
@@ -360,7 +360,7 @@ func TestLockDelay_Starts_DeletesEphemeralValuesAndBlocksLocks(t *testing.T) {
 	r.tick(1)
 	r.wantValue("alive")
 	r.wantValue("config", "kept")
-	r.want(r.do(onLease(OpRenewLease, "s")), LeaseEnded)
+	r.want(r.do(onLease(OpRenewLease, explicitLease)), LeaseEnded)
 	r.want(r.do(acquire("alive", "next")), LockHeld)
 	r.want(r.do(store("alive", "by another")), OK)
 	r.tick(5 * time.Second)

@@ -235,10 +235,10 @@ func TestEndWait_RenewalReportedGrant_UndoesNothing(t *testing.T) {
 // and its token, and only then does the sidecar notice the disconnect.
 func TestDisconnect_LeaseRenewalListedLock_KeepsIt(t *testing.T) {
 	r := newFixture(t)
-	r.want(r.do(Command{Op: OpCreateLease, Lease: id("a"), Owner: "a", TTL: time.Hour}), OK)
-	r.wantHeld(r.do(acquire("db", "a", attempt(1))))
-	places := r.renewAndRead("a")
-	r.do(disconnect("db", "a", 1))
+	r.want(r.do(create(explicitLease, ttl(time.Hour))), OK)
+	r.wantHeld(r.do(acquire("db", explicitLease, attempt(1))))
+	places := r.renewAndRead(explicitLease)
+	r.do(disconnect("db", explicitLease, 1))
 	if got := r.do(acquire("db", "b")); got.Code != LockHeld {
 		t.Errorf("a got %+v, but b was granted the lock with token %d", places, got.Token)
 	}

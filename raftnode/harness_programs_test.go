@@ -688,10 +688,14 @@ type plainGrant struct {
 func (p *simProgram) plainWorkload(prefix string) {
 	defer time.Sleep(50 * time.Millisecond)
 	l := &plainLease{p: p, id: fmt.Sprintf("sl_plain-%020d", p.rng.Uint64())}
+	variant := p.rng.IntN(4)
+	if variant > 1 {
+		l.id = "sl_explicit-" + l.id
+	}
 	whole := "/v1/leases/" + l.id
 	params := fmt.Sprintf("?lease=%s&owner=%s&ttl=%v", l.id, p.name, plainTTL)
 	a, b, election := "/v1/locks/"+prefix+"-a", "/v1/locks/"+prefix+"-b", "/v1/elections/"+prefix
-	switch p.rng.IntN(4) {
+	switch variant {
 	case 0:
 		l.acquire("/v1/locks"+params+"&names="+prefix+"-a&names="+prefix+"-b", a, b)
 	case 1:

@@ -304,12 +304,12 @@ func (c *soakClient) useLocks() {
 }
 
 func (c *soakClient) useLeases() {
-	c.do(201, "POST /v1/leases?owner=@&lease=@-b")
-	c.do(201, "POST /v1/locks/@-leased?lease=@-b")
-	c.do(201, "POST /v1/elections/@-leased?lease=@-b")
-	c.do(200, "PUT /v1/leases/@-b")
-	c.do(200, "GET /v1/leases/@-b")
-	c.do(200, "DELETE /v1/leases/@-b")
+	c.do(201, "POST /v1/leases?owner=@&lease=sl_explicit-@")
+	c.do(201, "POST /v1/locks/@-leased?lease=sl_explicit-@")
+	c.do(201, "POST /v1/elections/@-leased?lease=sl_explicit-@")
+	c.do(200, "PUT /v1/leases/sl_explicit-@")
+	c.do(200, "GET /v1/leases/sl_explicit-@")
+	c.do(200, "DELETE /v1/leases/sl_explicit-@")
 }
 
 func (c *soakClient) useElections() {

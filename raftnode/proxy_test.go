@@ -76,15 +76,16 @@ func TestProxy_ServesElections(t *testing.T) {
 
 func TestProxy_ServesExplicitLeases(t *testing.T) {
 	runClusterWithProxies(t, func(tc *testCluster, proxy, other *testHost) {
-		id := leaseIDFor("explicit")
+		const who = lease.ExplicitIDPrefix + "a"
+		id := leaseIDFor(who)
 		tc.mustSubmit(proxy, lease.Command{Op: lease.OpCreateLease, Lease: id, Owner: "o", TTL: 10 * time.Second})
 		for _, name := range []string{"a", "b"} {
-			if out := tc.mustSubmit(other, lockCommand(name, "explicit", 10*time.Second, 1)); out.State != lease.ClaimHolding {
+			if out := tc.mustSubmit(other, lockCommand(name, who, 10*time.Second, 1)); out.State != lease.ClaimHolding {
 				t.Fatalf("%+v", out)
 			}
 		}
 		tc.mustAcquire(proxy, lockCommand("c", "holder", time.Hour, 1))
-		waits := other.acquireAsync(context.Background(), lockCommand("c", "explicit", 10*time.Second, 2), time.Hour)
+		waits := other.acquireAsync(context.Background(), lockCommand("c", who, 10*time.Second, 2), time.Hour)
 		tc.awaitQueueLength("c", 1)
 		for range 5 { // the caller renews the lease, even while it waits
 			tc.sleep(4 * time.Second)

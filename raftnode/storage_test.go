@@ -986,14 +986,15 @@ func (tc *testCluster) populateState() {
 	done := release("nightly", "monday")
 	done.ExitCode = new(uint8)
 	tc.mustDo(done)
-	tc.mustDo(lease.Command{Op: lease.OpCreateLease, Lease: leaseIDFor("batch"), Owner: "batch", TTL: time.Hour})
-	lock("table.a", "batch", plain)
+	const batch = lease.ExplicitIDPrefix + "batch"
+	tc.mustDo(lease.Command{Op: lease.OpCreateLease, Lease: leaseIDFor(batch), Owner: "batch", TTL: time.Hour})
+	lock("table.a", batch, plain)
 	for i := range 40 {
 		tc.mustDo(lease.Command{Op: lease.OpStoreLockValue, Name: "config", NewLockValue: &lease.LockValueWrite{Data: fmt.Sprint("version ", i)}})
 	}
 	tc.sleep(3 * time.Second) // a snapshot is written
 
-	lock("table.b", "batch", plain)
+	lock("table.b", batch, plain)
 	lock("pool", "two", ofTeam)
 	lock("nightly", "tuesday", func(c *lease.Command) { c.Round = &lease.RoundRequest{Name: "tuesday", MaxAttempts: 3} })
 	lock("stuck", "lost", plain)

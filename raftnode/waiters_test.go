@@ -124,6 +124,7 @@ func TestWaiter_ExplicitLease_LastsAsLongAsItsSidecar(t *testing.T) {
 		for i, who := range []string{"dead", "alive"} {
 			at := []*testHost{f, l}[i]
 			c := lockCommand("l", who, time.Hour, uint64(i+2))
+			c.Lease = lease.ExplicitIDPrefix + c.Lease
 			if out, err := l.runningNode().Do(timeoutCtx(time.Second), lease.Command{Op: lease.OpCreateLease, Lease: c.Lease, Owner: c.Owner,
 				TTL: c.TTL}); err != nil || out.Code != lease.OK {
 				t.Fatalf("%+v %v", out, err)

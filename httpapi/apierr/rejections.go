@@ -30,6 +30,9 @@ func rejectionDetailMessage(r *lease.Result) string {
 		return "this lease belongs to another name; to hold several names, create a lease with POST /v1/leases"
 	case lease.DetailImplicitLeaseRequired:
 		return "holds and multi-lock requests require their own lease, not one created with POST /v1/leases"
+	case lease.DetailUnknownExplicitLease:
+		return "explicit lease not found; it has ended or was never created; stop the work that relied on it, " +
+			"and create a lease with a new ID with POST /v1/leases"
 	case lease.DetailMaxClaims:
 		return fmt.Sprintf("a lease can hold or wait for at most %d names; create another lease", lease.MaxClaimsPerLease)
 	case lease.DetailMaxLeases, lease.DetailMaxBytes:

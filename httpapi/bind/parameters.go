@@ -33,6 +33,7 @@ var parameters = []Param{
 	durationParam("ttl", lease.InvalidTTL, lease.MinTTL, lease.MaxTTL),
 	durationParam("wait", api.CodeInvalidWait, 0, lease.MaxWait),
 	stringParam("lease", lease.InvalidLease, validateLeaseID),
+	stringParam("lease", lease.InvalidLease, validateExplicitLeaseID),
 	intParam[uint32]("limit", lease.InvalidLimit, 1, lease.MaxHolders),
 	enumParam("mode", api.CodeInvalidMode, map[string]service.Mode{"shared": service.Shared, "exclusive": service.Exclusive},
 		"mode must be shared or exclusive; for N holders, pass limit=N"),
@@ -170,6 +171,10 @@ func validateLeaseID(id lease.ID) *lease.ValidationError {
 		}
 	}
 	return lease.ValidateLeaseID(id)
+}
+
+func validateExplicitLeaseID(id service.ExplicitLeaseID) *lease.ValidationError {
+	return lease.ValidateExplicitLeaseID(lease.ID(id))
 }
 
 func validateReleaseMessage(s string) *lease.ValidationError {

@@ -69,6 +69,7 @@ func TestDo_RenewalResponseDelayed_Retries(t *testing.T) {
 			c := acquireCmd(lease.KindLock, "l", "holder")
 			renewal := lease.Command{Op: lease.OpRenew, Kind: c.Kind, Name: c.Name, Lease: c.Lease}
 			if explicit {
+				c.Lease = lease.ExplicitIDPrefix + c.Lease
 				do(lease.Command{Op: lease.OpCreateLease, Lease: c.Lease, Owner: c.Owner, TTL: c.TTL})
 				renewal = lease.Command{Op: lease.OpRenewLease, Lease: c.Lease}
 			}
@@ -109,6 +110,7 @@ func TestDo_ForceReleaseResponseDelayed_Succeeds(t *testing.T) {
 func TestAcquire_SharedLeaseAlreadyDequeued_TimesOut(t *testing.T) {
 	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
 		holder, waiter := acquireCmd(lease.KindLock, "l", "holder"), acquireCmd(lease.KindLock, "l", "waiter")
+		waiter.Lease = lease.ExplicitIDPrefix + waiter.Lease
 		session := lease.Command{Op: lease.OpCreateLease, Lease: waiter.Lease, Owner: "waiter", TTL: time.Minute}
 		for _, c := range []lease.Command{holder, session} {
 			if out, err := s.Do(t.Context(), c); err != nil || out.Code != lease.OK {

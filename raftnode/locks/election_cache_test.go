@@ -243,6 +243,7 @@ func TestElectionCache_Requests_DoNotScanAllLeaderships(t *testing.T) {
 func TestIsLeader_OnlyLeaseIsRenewed_ReportsEveryLeadership(t *testing.T) {
 	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
 		c := acquireCmd(lease.KindElection, "", "a")
+		c.Lease = lease.ExplicitIDPrefix + c.Lease
 		g.applyFromOtherSidecar(lease.Command{Op: lease.OpCreateLease, Lease: c.Lease, Owner: c.Owner, TTL: c.TTL})
 		var names []string
 		for i := range 20 { // more than one result names

@@ -216,7 +216,8 @@ func (c *simClient) watchHold(h Hold, cmd *lease.Command) (notified bool) {
 
 // useExplicitLease uses one explicit lease for several locks.
 func (c *simClient) useExplicitLease() {
-	l := lease.Command{Op: lease.OpCreateLease, Lease: c.freshID(), Owner: c.name, TTL: c.ttl(), SpecifiedFields: lease.FieldLease}
+	l := lease.Command{Op: lease.OpCreateLease, Lease: lease.ExplicitIDPrefix + c.freshID(), Owner: c.name, TTL: c.ttl(),
+		SpecifiedFields: lease.FieldLease}
 	if out, err := c.do(l); err != nil || out.Code != lease.OK {
 		return
 	}

@@ -25,7 +25,7 @@ const authFile = `keys:
 
 const (
 	keySuffix  = "-test-key-7c1e9a40d5b38f62e07a"
-	largeLease = "lease-with-many-long-names"
+	largeLease = lease.ExplicitIDPrefix + "lease-with-many-long-names"
 )
 
 // keyCatalog lists the attacks of two API keys. Half of the clients use a follower, and half use a proxy.

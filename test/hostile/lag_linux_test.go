@@ -138,7 +138,7 @@ func (c *busyCluster) filteredStreams() []crowd {
 func (c *busyCluster) checkUnderLoad(proxy *testcluster.Node, crowds []crowd, maxDelay time.Duration) {
 	const (
 		grants = 20 // one per second
-		id     = "lease-of-the-other-key-0"
+		id     = "sl_explicit-lease-of-the-other-key-0"
 	)
 	t := c.t
 	c.send(1, "pay", always(post("/v1/leases", "ttl=1h&lease="+id)))

@@ -190,7 +190,7 @@ func (n *sharedNode) fillState() {
 
 // checkUnderLoad runs the crowds with one key and keep-alive, while another key renews a lease on ever new connections.
 func (n *sharedNode) checkUnderLoad(maxMemory int64, crowds ...crowd) {
-	const id = "lease-of-the-other-key-0"
+	const id = "sl_explicit-lease-of-the-other-key-0"
 	n.send("pay", "POST", "/v1/leases", "ttl=1h&lease="+id)
 	for i := range crowds {
 		crowds[i].Request = withKey("web-0", strings.Replace(crowds[i].Request, connectionClose, "", 1))

@@ -50,6 +50,7 @@ var variableParts = []struct{ page, came string }{
 	{`…`, `.*?`},
 	{`\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z`, `\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z`},
 	{`\bsl_[A-Z0-9]{26}\b`, `(sl_[A-Z0-9]{26})`},
+	{`\bsl_explicit-[A-Z0-9]{26}\b`, `(sl_explicit-[A-Z0-9]{26})`},
 	{`\b\d{16}\b`, `(\d{16})`},
 	{`"index":\d+`, `("index":\d+)`},
 	{`"id":"\d+\.\d+"`, `("id":"\d+\.\d+")`},
