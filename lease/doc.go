@@ -10,8 +10,8 @@
 //
 // A resource (a lock or an election) has holders and a queue of waiters. Each holder or waiter is a claim, and each
 // claim belongs to a lease. An explicit lease is created by a command of its own and can have many claims. An implicit
-// lease is created by an acquire and ends together with that acquire's claims. The prefix of a lease's ID says which
-// kind it is; see [ExplicitIDPrefix].
+// lease is created by an acquire and ends together with that acquire's claims. The prefix of a lease's ID indicates
+// its kind; see [ExplicitIDPrefix].
 //
 // A single admission rule (admission.go) covers all requests. A request is granted if no waiter is ahead of it and
 // both its own holder limit and the limits of all current holders allow one more holder. Exclusive locks, shared locks,
