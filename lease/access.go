@@ -43,11 +43,11 @@ func (s *stateReader) multiLockClaims(cl *claim) []Claim {
 
 // claimsRevokedWith is like multiLockClaims for a revocation of cl, which also revokes the other claims of an explicit lease.
 func (s *stateReader) claimsRevokedWith(cl *claim) []Claim {
-	if cl.endReason != NotEnded && cl.lease.isExplicit() { // already revoked
+	if cl.endReason != NotEnded && cl.lease.IsExplicit() { // already revoked
 		return listClaims(s.revokedClaimsOf(cl.lease))
 	}
 	r, _ := s.leases.Get(cl.lease)
-	if !r.id.isExplicit() || r.id.isConsulSession() || r.claims.len() == 1 {
+	if !r.id.IsExplicit() || r.id.isConsulSession() || r.claims.len() == 1 {
 		return s.multiLockClaims(cl)
 	}
 	return s.claimsOf(&r)

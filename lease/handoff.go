@@ -40,7 +40,7 @@ func (s *admissionController) grantToLockWaiter(claims []claim) {
 // canHandOff reports whether a grant to a waiting claim on a lock needs no confirmation.
 func (s *stateReader) canHandOff(r *leaseRecord, cl *claim) bool {
 	switch {
-	case r.id.isExplicit(): // only its client renews it
+	case r.id.IsExplicit(): // only its client renews it
 		return false
 	case cl.round != nil: // a grant that nobody receives must not use up a run
 		return false

@@ -231,7 +231,7 @@ func (mr *modelRunner) compareState() {
 			s.claims.Len(), s.lastToken, len(w.leases), len(w.claims), len(w.tombstones), len(w.sessions), w.token)
 	}
 	for _, l := range w.leases {
-		if r, ok := s.leases.Get(l.id); !ok || r.deadline != l.deadline || r.id.isExplicit() != l.explicit {
+		if r, ok := s.leases.Get(l.id); !ok || r.deadline != l.deadline || r.id.IsExplicit() != l.explicit {
 			mr.fatalf("lease %s: got %+v, model has %+v", l.id, r, l)
 		}
 		mr.compareListedClaims(l)

@@ -209,7 +209,7 @@ func (s *stateReader) leaseResult(r *leaseRecord) Result {
 		Owner:         r.owner,
 		TTL:           r.ttl,
 		RemainingTTL:  max(0, r.deadline.Sub(s.clock)),
-		ExplicitLease: r.id.isExplicit(),
+		ExplicitLease: r.id.IsExplicit(),
 		ClaimsIndex:   r.claimsIndex,
 	}
 }

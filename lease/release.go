@@ -12,7 +12,7 @@ func (s *commandExecutor) release(c *Command) Result {
 	if !ok || c.Token != 0 && c.Token != cl.token {
 		return s.releaseEarlierGrant(&r, &cl, c)
 	}
-	if r.id.isExplicit() && c.Token == 0 && cl.state() == ClaimHolding {
+	if r.id.IsExplicit() && c.Token == 0 && cl.state() == ClaimHolding {
 		return Result{Code: TokenRequired, InvalidParam: "token"}
 	}
 	released := s.multiLockClaims(&cl)
@@ -69,7 +69,7 @@ func (s *commandExecutor) releaseEarlierGrant(r *leaseRecord, cl *claim, c *Comm
 // was revoked, and success would tell the holder that its exit code has been recorded.
 func (s *commandExecutor) releaseAfterLeaseEnd(c *Command, e *leaseEndInfo) Result {
 	if revoked, found := s.findRevokedGrant(c); found {
-		if revoked.lease.isExplicit() && c.Token == 0 {
+		if revoked.lease.IsExplicit() && c.Token == 0 {
 			return Result{Code: TokenRequired, InvalidParam: "token"}
 		}
 		released := s.multiLockClaims(&revoked)
@@ -81,7 +81,7 @@ func (s *commandExecutor) releaseAfterLeaseEnd(c *Command, e *leaseEndInfo) Resu
 			return s.leaseEndedResult(e)
 		}
 		switch { // make repeated releases succeed, whatever ended the lease
-		case revoked.lease.isExplicit(): // its other grants have not been released
+		case revoked.lease.IsExplicit(): // its other grants have not been released
 			s.addTombstone(s.tombstones.hashGrant(c.Lease, c.Name, c.Token), ReasonReleased, c.Token, revoked.apiKeyName)
 		case e.reason != ReasonReleased:
 			s.addTombstone(s.tombstones.hashLease(c.Lease), ReasonReleased, revoked.token, revoked.apiKeyName)
@@ -179,7 +179,7 @@ func (s *commandExecutor) freeOwnRevokedClaim(c *Command, r *leaseRecord) Result
 
 // notHolderResult returns the result for a command about a resource on which the lease has no claim.
 func (s *stateWriter) notHolderResult(r *leaseRecord, c *Command) Result {
-	if !r.id.isExplicit() {
+	if !r.id.IsExplicit() {
 		return leaseMismatchResult(DetailLeaseForOtherResource)
 	}
 	result := Result{Code: NotHolder, Lease: r.id}

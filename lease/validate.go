@@ -184,7 +184,7 @@ func (c *Command) validateConfigure() *ValidationError {
 }
 
 func (c *Command) validateCreateLease() *ValidationError {
-	if !c.Lease.isExplicit() {
+	if !c.Lease.IsExplicit() {
 		return &ValidationError{Code: InvalidLease, Param: "lease"}
 	}
 	if c.LockDelay != 0 && (c.LockDelay < 0 || c.LockDelay >= c.TTL) {

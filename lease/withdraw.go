@@ -199,7 +199,7 @@ func (s *commandExecutor) withdrawOnDisconnect(c *Command) Result {
 	switch {
 	case stillNeeded:
 		s.shortenUndeliveredGrant(&r, &cl)
-	case holding && c.GrantDelivered && !r.id.isExplicit():
+	case holding && c.GrantDelivered && !r.id.IsExplicit():
 		s.endLease(r, ReasonDisconnected, "")
 	default:
 		s.undoClaim(r, cl, ReasonDisconnected)
@@ -216,7 +216,7 @@ func (s *stateReader) isGrantUsedElsewhere(c *Command, r *leaseRecord, cl *claim
 	if !c.GrantDelivered {
 		return cl.grantReported
 	}
-	return !r.id.isExplicit() && r.protectedDeadline() > s.clock
+	return !r.id.IsExplicit() && r.protectedDeadline() > s.clock
 }
 
 // supersedesAttempt reports whether the OpDisconnect command c also withdraws an attempt that is earlier in the log.
@@ -264,7 +264,7 @@ func (s *commandExecutor) undoClaim(r leaseRecord, cl claim, reason EndReason) {
 	for _, sibling := range s.siblingClaims(&cl) {
 		s.endClaim(&r, sibling, reason, "")
 	}
-	if !r.id.isExplicit() {
+	if !r.id.IsExplicit() {
 		s.deleteLease(&r)
 	}
 }
@@ -293,7 +293,7 @@ func (s *commandExecutor) withdrawOnDetach(c *Command) Result {
 // shortenUnknownCampaign makes a candidate expire within WaiterTTL if its only request has failed. Unlike a waiter for a
 // lock, a standby is given the full TTL, so any other request may have returned a deadline that must be kept.
 func (s *commandExecutor) shortenUnknownCampaign(r *leaseRecord, cl *claim) {
-	if cl.kind == KindElection && !r.id.isExplicit() && !cl.campaignRenewed && !cl.grantReportedToAny() {
+	if cl.kind == KindElection && !r.id.IsExplicit() && !cl.campaignRenewed && !cl.grantReportedToAny() {
 		s.moveDeadline(r, min(r.deadline, s.clock.Add(WaiterTTL)))
 	}
 }
@@ -304,9 +304,9 @@ func (s *commandExecutor) shortenUnknownCampaign(r *leaseRecord, cl *claim) {
 func (s *commandExecutor) shortenUndeliveredGrant(r *leaseRecord, cl *claim) {
 	switch d := effectiveTTL(r, cl.kind, false); {
 	case cl.state() != ClaimHolding:
-	case r.id.isExplicit() && cl.grantReportedToAny() == (cl.expiresAt > 0): // the claim's own deadline is out of date
+	case r.id.IsExplicit() && cl.grantReportedToAny() == (cl.expiresAt > 0): // the claim's own deadline is out of date
 		s.refreshClaimDeadline(r, cl)
-	case !r.id.isExplicit() && !cl.grantReportedToAny() && r.deadline.Sub(s.clock) > d:
+	case !r.id.IsExplicit() && !cl.grantReportedToAny() && r.deadline.Sub(s.clock) > d:
 		// No client learns this deadline, so it must not keep a later hold from releasing the lock by disconnecting.
 		s.extendLeaseFor(r, d, renewalSource{hold: r.renewedByHold, clientSilence: unknownSilence})
 	}
