@@ -35,22 +35,22 @@ type Gauges struct {
 	Connections    int `gauge:"connections" help:"Open client connections."`
 	MaxConnections int `gauge:"connections_limit" help:"Maximum number of open client connections. At the limit, idle connections are closed."`
 
-	HasState bool // the node has a replica that has caught up since it started
+	HasState bool // the node has a replica that was recently up to date
 
 	// Replicated state, as far as this node has applied it.
 	Leases              int    `gauge:"leases" help:"Active leases." nodes:"max" needs:"state"`
-	MaxLeases           uint64 `gauge:"leases_limit" help:"Maximum number of leases." nodes:"max"`
+	MaxLeases           uint64 `gauge:"leases_limit" help:"Maximum number of leases." nodes:"max" needs:"state"`
 	LocksHeld           int    `gauge:"locks_held" help:"Locks that are held." nodes:"max" needs:"state"`
 	ElectionsWithLeader int    `gauge:"elections_with_leader" help:"Elections that have a leader." nodes:"max" needs:"state"`
 	StateBytes          uint64 `gauge:"state_bytes" help:"Size of names, owners, metadata and candidates' values in bytes, including overhead." nodes:"max" needs:"state"`
-	MaxStateBytes       uint64 `gauge:"state_limit_bytes" help:"Limit on sidelock_state_bytes." nodes:"max"`
+	MaxStateBytes       uint64 `gauge:"state_limit_bytes" help:"Limit on sidelock_state_bytes." nodes:"max" needs:"state"`
 
 	LockValues             int    `gauge:"values" help:"Locks that have a value." nodes:"max" needs:"state"`
 	LockValueBytes         uint64 `gauge:"value_bytes" help:"Size of lock values in bytes, including overhead." nodes:"max" needs:"state"`
-	MaxTotalLockValueBytes uint64 `gauge:"value_limit_bytes" help:"Limit on sidelock_value_bytes: a quarter of sidelock_state_limit_bytes." nodes:"max"`
+	MaxTotalLockValueBytes uint64 `gauge:"value_limit_bytes" help:"Limit on sidelock_value_bytes: a quarter of sidelock_state_limit_bytes." nodes:"max" needs:"state"`
 
 	RoundHistories    int    `gauge:"round_histories" help:"Locks whose rounds are recorded: one for each scheduled job." nodes:"max" needs:"state"`
-	MaxRoundHistories uint64 `gauge:"round_histories_limit" help:"Limit on sidelock_round_histories, in proportion to sidelock_state_limit_bytes." nodes:"max"`
+	MaxRoundHistories uint64 `gauge:"round_histories_limit" help:"Limit on sidelock_round_histories, in proportion to sidelock_state_limit_bytes." nodes:"max" needs:"state"`
 
 	FeatureLevel int `gauge:"feature_level" help:"Feature level of the cluster. It increases one day after all nodes are upgraded." nodes:"max"`
 

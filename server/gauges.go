@@ -16,6 +16,10 @@ import (
 	"github.com/sidelock/sidelock/server/config"
 )
 
+// maxStateStaleness is how stale a replica may be to report the replicated state. Queries take the maximum over all
+// nodes, so one that is cut off would otherwise keep reporting a leader that has long stopped, or a job as overdue.
+const maxStateStaleness = 10 * time.Second
+
 // gaugeSource reads a node's gauge values on each scrape.
 type gaugeSource struct {
 	node            *raftnode.Node
@@ -71,7 +75,9 @@ func (g gaugeSource) read() metrics.Gauges {
 		AuditRecordsDropped:      metrics.UnknownValue,
 	}
 	if staleness >= 0 {
-		out.HasState, out.ReplicaStaleness = true, staleness.Seconds()
+		out.HasState, out.ReplicaStaleness = staleness <= maxStateStaleness, staleness.Seconds()
+	}
+	if out.HasState {
 		g.addJobs(&out, time.Now())
 	}
 	g.addHoldersAndWaiters(&out)
@@ -93,10 +99,6 @@ func alarmGauges(active []alarm.Alarm) map[string]bool {
 	return gauges
 }
 
-// maxResourceStaleness is how stale a replica may be to report the holders of a listed name. A node that is cut off
-// from the Raft leader would otherwise keep reporting a leader that has long stopped, and suppress the alert for it.
-const maxResourceStaleness = 10 * time.Second
-
 // addHoldersAndWaiters adds the gauges that are labeled with a kind or a listed name. Prefixes have no gauges, because
 // those would need a scan.
 func (g gaugeSource) addHoldersAndWaiters(out *metrics.Gauges) {
@@ -115,7 +117,7 @@ func (g gaugeSource) addHoldersAndWaiters(out *metrics.Gauges) {
 			_, _, out.Leaderships[name] = g.node.IsLeader(name)
 		}
 	}
-	if !out.HasState || out.ReplicaStaleness > maxResourceStaleness.Seconds() {
+	if !out.HasState {
 		return
 	}
 	out.LockAges = map[string]float64{}
