@@ -180,7 +180,7 @@ class Session {
       if (!this.active) hold.handleDisconnect(problem);
       if (!hold.inBackground) delay = Math.min(delay, hold.isHeld ? urgentDelay : REMOTE_RECONNECT_INTERVAL_MS);
     }
-    this.transport.rotateAddresses();
+    pipeline.avoidAddress();
     this.#reconnectAt = time + delay;
     this.#switchIfReady(time);
     this.tickWithin(delay);
@@ -326,7 +326,7 @@ class Session {
 
   #connectIfNeeded(time) {
     if (this.#pending || this.#activeIsUsable || this.holds.size === 0 || time < this.#reconnectAt) return;
-    if (this.active) this.transport.rotateAddresses();
+    this.active?.avoidAddress();
     this.#pending = new Pipeline(this);
   }
 

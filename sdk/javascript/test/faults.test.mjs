@@ -1,5 +1,6 @@
 // Tests against a fake sidecar that sends exact sequences of messages.
 import assert from "node:assert/strict";
+import dns from "node:dns";
 import { once } from "node:events";
 import fs from "node:fs";
 import http from "node:http";
@@ -285,4 +286,27 @@ test("a Unix socket that is replaced while the client connects is not described"
   await rejected;
   assert.match(descriptions[0], new RegExp(`^unix .*${dev} ${ino}$`));
   assert.deepEqual(descriptions.slice(1), [undefined]);
+});
+
+test("reads stay with the address that works, even if DNS reorders the addresses", async (t) => {
+  const addresses = ["127.0.0.1", "127.0.0.2"];
+  let port = 0;
+  let failures = 0;
+  for (const address of addresses) {
+    const server = http.createServer((request, response) => {
+      if (address === "127.0.0.2") return response.end(JSON.stringify({ name: "mail", leader: null }));
+      failures++;
+      return response.writeHead(503).end(JSON.stringify({ code: "no_leader" }));
+    });
+    await once(server.listen(port, address), "listening");
+    port = server.address().port;
+    t.after(() => server.close());
+  }
+  t.mock.method(dns, "lookup", (host, options, callback) => {
+    setImmediate(callback, null, addresses.map((address) => ({ address, family: 4 })));
+    addresses.reverse();
+  });
+  const { client } = newClient(t, { server: `http://locks.test:${port}` });
+  for (let i = 0; i < 6; i++) await client.getLeader("mail");
+  assert.equal(failures, 1);
 });
