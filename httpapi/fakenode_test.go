@@ -76,7 +76,6 @@ func (n *fakeNode) IsReplicaLagging() bool { return n.lagging.Load() }
 func (n *fakeNode) EventBudgetUsage() []budget.Usage { return n.feed.BudgetUsage() }
 
 func (n *fakeNode) EventUpstreams() []string { return n.members }
-func (n *fakeNode) HasLocalEvents() bool     { return len(n.members) == 0 }
 
 func (n *fakeNode) DialEvents(ctx context.Context, member string) (net.Conn, error) {
 	return n.dial(ctx, member)

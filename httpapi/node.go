@@ -21,7 +21,6 @@ type Node interface {
 	// These methods provide event streams, from the local replica or from another member.
 	Subscribe(ctx context.Context, after *events.ID, f events.Filter) (events.Subscription, error)
 	EventBudgetUsage() []budget.Usage
-	HasLocalEvents() bool
 	EventUpstreams() []string
 	DialEvents(ctx context.Context, member string) (net.Conn, error)
 

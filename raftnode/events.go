@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"slices"
+	"time"
 
 	"github.com/sidelock/sidelock/internal/budget"
 	"github.com/sidelock/sidelock/internal/peer"
@@ -18,7 +19,7 @@ import (
 )
 
 // ErrNoReplica is returned when this node is a proxy, which has no replica of the state. [Node.Subscribe] also
-// returns it on a member whose replica cannot provide events; see [Node.HasLocalEvents].
+// returns it on a member that does not receive the log, or whose replica exceeds [MaxEventStaleness].
 var ErrNoReplica = errors.New("this node has no replica of the cluster state")
 
 // Subscribe returns a subscription to the events that follow the given position. If the position is nil, the
@@ -32,7 +33,7 @@ func (n *Node) Subscribe(ctx context.Context, after *events.ID, f events.Filter)
 		return nil, err
 	}
 	inst := n.replica.Instance()
-	if inst == nil || !n.HasLocalEvents() {
+	if inst == nil || !n.hasLocalEvents() {
 		return nil, ErrNoReplica
 	}
 	if after != nil {
@@ -43,10 +44,13 @@ func (n *Node) Subscribe(ctx context.Context, after *events.ID, f events.Filter)
 	return n.eventFeed.Subscribe(memberReplica{n.replica, inst}, after, f), nil
 }
 
-// HasLocalEvents reports whether this node can serve events from its own replica. That requires a member that receives
-// the log and has caught up at least once since its replica started.
-func (n *Node) HasLocalEvents() bool {
-	return n.forwarder.IsReceivingLog() && !n.replica.LastCaughtUp().IsZero()
+// MaxEventStaleness is how stale a replica may be to serve events. Subscribers would mistake the silence of a node that
+// is cut off for an absence of changes, so they must go to another node.
+const MaxEventStaleness = 5 * time.Second
+
+// hasLocalEvents reports whether this node can serve events from its own replica.
+func (n *Node) hasLocalEvents() bool {
+	return n.forwarder.IsReceivingLog() && time.Since(n.replica.LastCaughtUp()) <= MaxEventStaleness
 }
 
 // IsReplicaLagging reports whether this node fails to keep up with the log, which delays its events and local reads.

@@ -59,8 +59,8 @@ const (
 )
 
 // Events returns an iterator that yields the current state and then every change, in order. It resumes after outages
-// without gaps or duplicates, and stops without an error when ctx is done. If a request fails with a non-retryable
-// error, it yields that error and stops.
+// without gaps or duplicates, through another address if its sidecar is cut off from the cluster. It stops without an
+// error when ctx is done. If a request fails with a non-retryable error, it yields that error and stops.
 //
 // Process events promptly. The sidecar does not wait for slow readers; if the events that a reader missed are no
 // longer retained, it sends a new snapshot instead.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -114,4 +115,34 @@ func TestLinks_AreDirectedAndBufferWhileCut(t *testing.T) {
 		}
 		return fmt.Errorf("got %v, want ECONNREFUSED", err)
 	})
+}
+
+// The replica of a node that is cut off says nothing about the present. Its gauges would win the maximum that alerts
+// take, and its silent event streams would suggest that nothing changes.
+func TestPartition_IsolatedSidecar_StopsReportingState(t *testing.T) {
+	t.Parallel()
+	g := testcluster.StartWithLinks(t, 3, "--metrics-names", "report")
+	cut := g.Nodes[0]
+	cut.Post("/v1/locks/report", "round", "first", "next_run_in", "1h", "ttl", "1h").Want(t, 201)
+	awaitGauges := func(present bool) {
+		t.Helper()
+		testcluster.EventuallyWithSlowPoll(t, testenv.Timeout, "the gauges of the replicated state", func() error {
+			scrape := cut.Get("/metrics").Want(t, 200).RawBody
+			for _, series := range []string{"locks_held ", "leases_limit ", "round_overdue_seconds{", "waiters{", "lock_age_seconds{"} {
+				if strings.Contains(scrape, "\nsidelock_"+series) != present {
+					return fmt.Errorf("the presence of %s is not %v", series, present)
+				}
+			}
+			if !strings.Contains(scrape, "\nsidelock_replica_staleness_seconds ") {
+				return errors.New("the staleness is missing")
+			}
+			return nil
+		})
+	}
+	awaitGauges(true)
+	g.Links.Isolate(cut.Name)
+	awaitGauges(false)
+	cut.Get("/v1/events").Want(t, 503, "not_ready")
+	g.Links.HealAll()
+	awaitGauges(true)
 }
