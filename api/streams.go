@@ -13,7 +13,7 @@ type HoldEvent struct {
 	Token    uint64        `json:"token,omitzero"`
 	TTL      Milliseconds  `json:"ttl_ms,omitzero"`
 	At       *Milliseconds `json:"at_ms,omitzero"`        // time from the request to this event
-	ValidFor *Milliseconds `json:"valid_for_ms,omitzero"` // measured from At
+	ValidFor *Milliseconds `json:"valid_for_ms,omitzero"` // measured from At; never set for a waiter
 	Reason   string        `json:"reason,omitzero"`
 	Message  string        `json:"message,omitzero"`
 }

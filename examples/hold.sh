@@ -120,8 +120,11 @@ while :; do
     connect
     continue
   fi
-  case $(jq -r '.event // .code' <<<"$line") in
+  case $(jq -r 'if .event == "jeopardy" and .at_ms == null then "stalled" else .event // .code end' <<<"$line") in
     queued) ;;
+    stalled) # the sidecar cannot renew the queued request; it sends "queued" or "lost" when the outage is over
+      (echo "$1: waiting through an outage ($(jq -r .reason <<<"$line"))" >&2 &)
+      ;;
     held)
       update_deadline
       if [ -n "$old_curl_pid" ]; then # the new stream now holds the lock

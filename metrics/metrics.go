@@ -138,7 +138,7 @@ func newEventMetrics(reg *prometheus.Registry, names []string) *Metrics {
 		expiryDelaySeconds: factory.NewHistogramVec(histogramOpts("expiry_delay_seconds",
 			"Seconds between a lease's deadline and its actual expiry."+helpSuffixSum, expiryDelayBuckets), []string{"kind"}),
 		holdsInJeopardy: factory.NewCounterVec(counterOpts("jeopardy_total",
-			"Number of times that a hold went unrenewed for half of its TTL."), []string{"kind"}),
+			"Number of times that a granted hold went unrenewed for half of its TTL, or a waiting one could not be renewed."), []string{"kind"}),
 		pipelineRequests: factory.NewCounter(counterOpts("pipeline_requests_total",
 			"Requests that clients sent through pipelines.")),
 		pipelineRejections: factory.NewCounter(counterOpts("pipeline_requests_rejected_total",

@@ -55,7 +55,7 @@ func (m *Metrics) RecordGrantEnd(kind, name, reason string, heldSeconds float64)
 	series.grantSeconds.Observe(heldSeconds)
 }
 
-// RecordJeopardy counts a hold on this node that is at risk of expiring, because half of its TTL has passed without a
+// RecordJeopardy counts a hold on this node that is at risk of expiring, because it has gone too long without a
 // successful renewal.
 func (m *Metrics) RecordJeopardy(kind string) { m.holdsInJeopardy.WithLabelValues(kind).Inc() }
 

@@ -40,11 +40,11 @@ type HoldTransition int
 // The transitions of a hold.
 const (
 	HoldUnchanged HoldTransition = iota
-	HoldQueued                   // entered the queue, or moved within it
+	HoldQueued                   // entered the queue, moved within it, or is no longer in jeopardy there
 	HoldOffered                  // may lead once its client responds; occurs only on a pipeline
 	HoldGranted
-	HoldInJeopardy
-	HoldJeopardyCleared // renewed after being in jeopardy
+	HoldInJeopardy      // see [locks.HoldState.InJeopardy]
+	HoldJeopardyCleared // a granted hold was renewed after being in jeopardy
 	HoldLost
 )
 
@@ -148,24 +148,22 @@ func (h *Hold) State() locks.HoldState {
 
 // TakeNextTransition returns the next change in state that the client has not been notified of. It marks that change as
 // reported, so the caller must send it to the client.
-//
-// A lease is normally renewed after a third of its TTL. If half of the TTL passes without a renewal, the hold is in
-// jeopardy.
 func (h *Hold) TakeNextTransition(state *locks.HoldState) HoldTransition {
+	waiting := state.ClaimState == lease.ClaimWaiting
 	switch {
 	case state.LostReason != "":
 		return HoldLost
-	case state.ClaimState == lease.ClaimWaiting && state.QueuePosition != h.reportedQueuePosition:
+	case waiting && (state.QueuePosition != h.reportedQueuePosition || h.jeopardyReported && !state.InJeopardy()):
 		h.connectedAfterClaim = true
+		h.jeopardyReported = false
 		h.reportedQueuePosition = state.QueuePosition
 		return HoldQueued
 	case state.GrantOffered && !h.offerReported:
 		h.offerReported = true
 		return HoldOffered
-	case state.ClaimState == lease.ClaimWaiting:
-		return HoldUnchanged
-	case !h.grantReported:
+	case !waiting && !h.grantReported:
 		h.connectedAfterClaim = true
+		h.jeopardyReported = false
 		h.grantReported = true
 		return HoldGranted
 	case state.InJeopardy() == h.jeopardyReported:

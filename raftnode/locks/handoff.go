@@ -6,11 +6,13 @@ import (
 	"github.com/sidelock/sidelock/lease"
 )
 
-// recordIfWaiting notes when a command was sent, in boot time, if its result proves that it preceded the grant. Results
-// may arrive in any order, because each of those times is safe to count from.
+// recordIfWaiting notes when a command was sent, in boot time, if its result shows the claim in the queue, which proves
+// that it preceded the grant. Results may arrive in any order, because each of those times is safe to count from.
 func (a *acquisition) recordIfWaiting(k lease.RenewalResult, sent time.Duration) {
 	if k.Code == lease.OK && k.State == lease.ClaimWaiting && !k.GrantOffered {
 		a.lastWaitingAt.Store(int64(sent))
+		a.queuedUntil.Store(int64(sent + min(k.RemainingTTL, lease.WaiterTTL)))
+		a.cutOff.reset()
 	}
 }
 

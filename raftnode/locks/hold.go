@@ -76,9 +76,13 @@ type HoldState struct {
 	SidecarClosing  bool   // the sidecar is shutting down and will disconnect without releasing
 }
 
-// InJeopardy reports whether a held lease has gone unrenewed for half of its TTL. Renewals are due after a third of
-// the TTL, so at least one has failed.
+// InJeopardy reports whether the hold may soon lose its grant or its position in the queue. A held lease is in jeopardy
+// once it has gone unrenewed for half of its TTL. Renewals are due after a third of the TTL, so at least one has failed.
+// A waiting lease has no deadline, and is in jeopardy if its last renewal has failed.
 func (s *HoldState) InJeopardy() bool {
+	if s.ClaimState == lease.ClaimWaiting {
+		return s.LastRenewalCode != lease.OK
+	}
 	return s.ClaimState == lease.ClaimHolding && s.ValidFor < s.TTL/2
 }
 

@@ -101,16 +101,24 @@ func (s *Service) BlockingQuery(ctx context.Context, q lease.Query, c Consistenc
 // If the candidate is already leader, the wait is capped at a third of its TTL. A leader may act only for as
 // long as its last response guarantees, so it needs the next response well before then.
 //
-// The deadline of ctx must be later than wait, to leave time for a Raft election.
+// The deadline of ctx must be later than wait, to leave time for a Raft election. If ctx comes from
+// [WithRetryableCancel], the wait also ends when this node is cut off from the cluster. A standby then gets an error.
 func (s *Service) RenewCampaignUntilChange(ctx context.Context, c lease.Command, wait time.Duration) (TimedResult, error) {
+	ctx, cutOff, stop := withCutOffTimer(ctx, wait)
+	defer stop()
 	out, err := s.Do(ctx, c)
 	if err != nil || out.Code != lease.OK || wait <= 0 {
 		return out, err
 	}
+	cutOff.reset()
 	key := replica.WatchKey{ResourceKind: c.Kind, Name: c.Name, Lease: c.Lease}
 	ttl := out.TTL // the renewer must not read out, which changes below
 	l := newTrackedLease(&c, true, ttl, func(r renewalResult) {
-		if r.errCode == lease.OK && r.Code == lease.OK && r.State == lease.ClaimHolding {
+		if r.errCode != lease.OK {
+			return
+		}
+		cutOff.reset()
+		if r.Code == lease.OK && r.State == lease.ClaimHolding {
 			s.cfg.ElectionCache.recordLeadership(c.Name, c.Lease, r.Token, r.sentAt,
 				computeSafeDeadline(r.RemainingTTL, ttl, r.sentAt))
 		}
@@ -134,13 +142,16 @@ func (s *Service) RenewCampaignUntilChange(ctx context.Context, c lease.Command,
 			break
 		}
 		next, err := s.Do(ctx, c)
+		if err != nil && s.timeUntilDeadline(out.safeDeadline) > 0 {
+			break // the earlier result is still valid
+		}
 		if err != nil || next.Code != lease.OK {
-			if out.ValidFor = s.timeUntilDeadline(out.safeDeadline); err != nil && out.ValidFor > 0 {
-				return out, nil // the earlier result is still valid
-			}
 			return next, asOutcomeUnknown(err, "lease was renewed but its current state is unknown; retry the request")
 		}
 		out = next
+	}
+	if out.isQueued() && isCutOff(ctx) {
+		return TimedResult{}, errCutOff
 	}
 	out.ValidFor = s.timeUntilDeadline(out.safeDeadline)
 	return out, nil

@@ -148,6 +148,31 @@ func TestHoldScript_SidecarRestarts_KeepsLock(t *testing.T) {
 	}
 }
 
+func TestHoldScript_QuorumLostWhileQueued_KeepsWaiting(t *testing.T) {
+	t.Parallel()
+	cluster := testcluster.StartWithLinks(t, 3)
+	blocker := cluster.Nodes[1].Post("/v1/locks/stalled", "ttl", "1h").Want(t, 201).Body
+	term := openTerminal(t, cluster)
+	term.do("./hold.sh stalled -- " + job + " &")
+	testcluster.Eventually(t, testenv.Timeout, "the script to queue", func() error {
+		if a := cluster.Nodes[0].Get("/v1/clients"); !strings.Contains(a.RawBody, `"queued"`) {
+			return fmt.Errorf("%s", a)
+		}
+		return nil
+	})
+	cluster.Links.Isolate(cluster.Nodes[0].Name)
+	cluster.Links.Isolate(cluster.Nodes[1].Name)
+	term.await("sh: waiting through an outage (…)")
+	cluster.Links.HealAll()
+	testcluster.Eventually(t, testenv.Timeout, "the release", func() error {
+		if a := cluster.Nodes[1].Do(t.Context(), "DELETE", "/v1/locks/stalled", "lease", blocker.Lease); a.Status != 200 {
+			return fmt.Errorf("%s", a)
+		}
+		return nil
+	})
+	term.await(anyLines, "working")
+}
+
 // The application must reuse its lease. Otherwise it would queue behind its old one for a full TTL.
 func TestComposeApp_SidecarRestarts_KeepsLeadership(t *testing.T) {
 	t.Parallel()

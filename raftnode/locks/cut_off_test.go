@@ -1,0 +1,146 @@
+package locks
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/sidelock/sidelock/lease"
+)
+
+// queueBehindHolder returns the command of a waiter or standby for a resource that another lease holds for an hour.
+func queueBehindHolder(t *testing.T, s *Service, kind lease.ResourceKind) (holder, waiter lease.Command) {
+	t.Helper()
+	holder, waiter = acquireCmd(kind, "l", "holder"), acquireCmd(kind, "l", "waiter")
+	holder.TTL = time.Hour
+	waiter.Wait, waiter.SpecifiedFields = true, lease.FieldLease
+	if out, err := s.Do(t.Context(), holder); err != nil || out.State != lease.ClaimHolding {
+		t.Fatalf("%+v %v", out, err)
+	}
+	return holder, waiter
+}
+
+func TestBlockingRequest_NodeCutOff_EndsInTimeToKeepPosition(t *testing.T) {
+	requests := map[lease.ResourceKind]func(context.Context, *Service, lease.Command) (TimedResult, error){
+		lease.KindLock: func(ctx context.Context, s *Service, c lease.Command) (TimedResult, error) {
+			return s.Acquire(ctx, c, time.Hour)
+		},
+		lease.KindElection: func(ctx context.Context, s *Service, c lease.Command) (TimedResult, error) {
+			return s.RenewCampaignUntilChange(ctx, lease.Command{Op: lease.OpRenew, Kind: c.Kind, Name: c.Name, Lease: c.Lease}, time.Hour)
+		},
+	}
+	for kind, request := range requests {
+		withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
+			_, waiter := queueBehindHolder(t, s, kind)
+			if _, err := s.Do(t.Context(), waiter); err != nil {
+				t.Fatal(err)
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
+			defer cancel()
+			time.AfterFunc(time.Minute, func() { g.down.Store(true) })
+			start := time.Now()
+			_, err := request(WithRetryableCancel(ctx), s, waiter)
+			if !isOutcomeUnknown(err) || time.Since(start) < time.Minute {
+				t.Fatalf("%s: got %v after %v, want an unknown outcome once the node is cut off", kind, err, time.Since(start))
+			}
+			g.down.Store(false)
+			time.Sleep(2 * time.Second)
+			waiter.AcquireAttemptID++
+			if out, err := s.Do(t.Context(), waiter); err != nil || !out.isQueued() || out.Created {
+				t.Errorf("%s: the retry got %+v, %v; want its earlier claim", kind, out, err)
+			}
+
+			g.down.Store(true)
+			start = time.Now()
+			if _, err := request(WithRetryableCancel(ctx), s, waiter); err == nil || time.Since(start) >= lease.WaiterTTL {
+				t.Errorf("%s: a request to a node that is already cut off got %v after %v", kind, err, time.Since(start))
+			}
+		})
+	}
+}
+
+func TestAcquire_NodeCutOffAndCallerCannotMove_KeepsWaiting(t *testing.T) {
+	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
+		holder, waiter := queueBehindHolder(t, s, lease.KindLock)
+		go func() {
+			time.Sleep(time.Second)
+			g.down.Store(true)
+			time.Sleep(time.Minute)
+			g.mu.Lock()
+			g.startedAt = g.startedAt.Add(time.Minute) // cluster time stops without a quorum
+			g.mu.Unlock()
+			g.down.Store(false)
+			_, _ = s.Do(t.Context(), releaseCmd(holder))
+		}()
+		if out, err := s.Acquire(t.Context(), waiter, time.Hour); err != nil || out.State != lease.ClaimHolding {
+			t.Errorf("got %+v, %v; want the lock", out, err)
+		}
+	})
+}
+
+// forgetWaiter cuts the node off until the cluster has forgotten its waiter, and frees the lock. The node learns nothing
+// of this until it sends a command. It must be called in its own goroutine.
+func forgetWaiter(g *fakeCluster, holder lease.Command) {
+	time.Sleep(time.Second)
+	g.down.Store(true)
+	for _, elapsed := range []time.Duration{2 * lease.WaiterTTL, 2 * lease.TombstoneTTL} {
+		time.Sleep(elapsed)
+		g.mu.Lock()
+		g.state.Apply(g.state.Index()+1, 1, lease.Entry{
+			Term: 1, Now: lease.ClusterTime(time.Since(g.startedAt)), Commands: []lease.Command{releaseCmd(holder)},
+		})
+		g.mu.Unlock()
+	}
+	g.down.Store(false)
+}
+
+// outageOfForgetWaiter is the time after which forgetWaiter returns.
+const outageOfForgetWaiter = time.Second + 2*lease.WaiterTTL + 2*lease.TombstoneTTL
+
+func TestAcquire_ClaimExpiredAndForgotten_IsNotReportedAsHeld(t *testing.T) {
+	for _, explicit := range []bool{false, true} {
+		for ending, wait := range map[string]time.Duration{"notification": time.Hour, "timeout": outageOfForgetWaiter + time.Second} {
+			withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
+				holder, waiter := queueBehindHolder(t, s, lease.KindLock)
+				if explicit {
+					waiter.Lease = lease.ExplicitIDPrefix + waiter.Lease
+					create := lease.Command{Op: lease.OpCreateLease, Lease: waiter.Lease, Owner: "waiter", TTL: time.Hour}
+					if out, err := s.Do(t.Context(), create); err != nil || out.Code != lease.OK {
+						t.Fatalf("%+v %v", out, err)
+					}
+				}
+				go func() {
+					if forgetWaiter(g, holder); ending == "notification" {
+						g.watchers.Notify([]lease.Event{{Type: lease.EventDequeued, Kind: waiter.Kind, Name: waiter.Name, Lease: waiter.Lease}})
+					}
+				}()
+				out, err := s.Acquire(t.Context(), waiter, wait)
+				if explicit && !isOutcomeUnknown(err) || !explicit && (out.Code != lease.LeaseEnded || out.EndReason != lease.ReasonExpired) {
+					t.Errorf("%s, explicit %v: got %q, %v", ending, explicit, out.Code, err)
+				}
+				if state, _ := g.state.ClaimStateOf(waiter.Kind, waiter.Name, waiter.Lease); state != lease.ClaimAbsent {
+					t.Errorf("%s, explicit %v: the request left a claim in state %v", ending, explicit, state)
+				}
+			})
+		}
+	}
+}
+
+func TestHold_WaitEndsAfterLeaseWasForgotten_IsLostAsExpired(t *testing.T) {
+	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
+		holder, waiter := queueBehindHolder(t, s, lease.KindLock)
+		opened, _, err := s.Hold(t.Context(), waiter, outageOfForgetWaiter+time.Second)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer opened.Close(CloseOptions{})
+		s.renewer.remove(opened.(*hold).lease) // after a pause, the wait can time out before the next renewal
+		forgetWaiter(g, holder)
+		time.Sleep(time.Second)
+		synctest.Wait()
+		if got := opened.State().LostReason; got != "expired" {
+			t.Errorf("got reason %q, want expired", got)
+		}
+	})
+}
