@@ -19,8 +19,8 @@ import (
 // Sentinel errors for use with errors.Is. For details, use errors.As with [*Error] or [*LostError].
 var (
 	// ErrHeld indicates that a lock could not be acquired because another client holds it. TryLock returns it
-	// immediately. Lock returns it if its context is done while it is still waiting in the queue. The corresponding API
-	// error codes are lock_held and wait_timeout.
+	// immediately. Lock returns it if its context is done while it is known to be waiting in the queue. The corresponding
+	// API error codes are lock_held and wait_timeout.
 	ErrHeld = errors.New("held by another client")
 	// ErrRoundDone indicates that the round has already completed successfully, so there is nothing to do. The
 	// corresponding API error code is round_done.

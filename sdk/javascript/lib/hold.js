@@ -179,7 +179,7 @@ class Hold {
     } else if (status >= 400) {
       this.#handleProblem(request, message);
     } else if (event === "jeopardy") {
-      this.#session.failOver(request.pipeline);
+      this.#handleJeopardy(request, message);
     } else if (event === "offered") {
       request.pipeline.sendKeepAlive(); // the sidecar grants the leadership once it knows that this process is running
     } else if (event === "queued" || status !== undefined) {
@@ -311,6 +311,13 @@ class Hold {
     this.#wasQueued = true;
     if (this.isHeld) this.lose("expired"); // the cluster took the request for a new acquire
     else this.#cancelIfWaitElapsed(request, now());
+  }
+
+  #handleJeopardy(request, { reason }) {
+    this.#session.failOver(request.pipeline);
+    if (!this.isWaiting) return;
+    request.queued = false; // it is no longer known whether another client holds the resource
+    this.#lastProblem = { status: 503, code: reason, detail: "the sidecar cannot renew the queued request" };
   }
 
   #handleGrant(request, message) {

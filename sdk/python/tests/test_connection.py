@@ -109,6 +109,24 @@ class ConnectionTest(TestCase):
             first.hung = True
             self.assertTrue(silenced.wait(TIMEOUT))
 
+    def test_waiter_retries_if_its_move_has_an_unknown_outcome(self):
+        client, first = self.client_with_two_addresses()
+        handle, failed = Hold.handle_message, threading.Event()
+
+        def fail_first_move(hold, request, message):
+            if len(hold._requests) == 2 and not failed.is_set():
+                message = {"status": 504, "code": "outcome_unknown"}
+                failed.set()
+            handle(hold, request, message)
+
+        with mock.patch.object(Hold, "handle_message", fail_first_move):
+            with self.client.lock(self.name, ttl=LONG_TTL):
+                waiter = self.pool.submit(client.lock, self.name, wait=TIMEOUT)
+                self.await_queue(1)
+                first.hung = True
+                self.assertTrue(failed.wait(TIMEOUT))
+            waiter.result(TIMEOUT).release()
+
     def test_release_without_response_raises_only_outside_block(self):
         proxy = Proxy(self)
         client = self.new_client("%s:%d" % proxy.address[1])

@@ -180,12 +180,14 @@ class Hold(HoldStatus):
         if overtaken and (event or status < 400 and message.get("token", 0) < self.token):
             return
         if status >= 400 or event == "lost" or request.op == "abandon":
-            superseded_and_silent = reason == "client_silent" and request is not self._requests[-1]
+            has_successor = request is not self._requests[-1]
             self._requests.remove(request)
             request.pipeline.forget(request)
             self._lease_may_exist |= status == 504
-            if request.op == "abandon" or superseded_and_silent:
+            if request.op == "abandon" or has_successor and reason == "client_silent":
                 pass  # the lease outlives this request
+            elif has_successor and self.phase is Phase.WAITING and message.get("code") == "outcome_unknown":
+                pass  # a newer request has superseded this one
             elif overtaken:
                 self._retry_later(message)
             elif self.phase is Phase.WAITING:
@@ -199,8 +201,11 @@ class Hold(HoldStatus):
         while self._requests[0] is not request:  # the sidecar has moved the hold to this request
             superseded = self._requests.pop(0)
             superseded.pipeline.forget(superseded)
-        if event == "jeopardy":  # the deadline covers it, but another sidecar may do better
+        if event == "jeopardy":  # the sidecar cannot renew the lease, but another may do better
             self.manager.fail_over()
+            if self.phase is Phase.WAITING and request is self._requests[-1]:
+                request.queued = False  # it is no longer known whether another client holds the resource
+                self._problem = {"status": 503, "code": reason, "detail": "it cannot renew the queued request"}
         elif event == "offered":  # the sidecar grants the leadership once it knows that this process is running
             request.pipeline.send_keepalive()
         elif event == "queued" or status:
@@ -247,8 +252,6 @@ class Hold(HoldStatus):
 
     def _handle_acquire_failure(self, problem: Message) -> None:
         status, code = problem["status"], problem.get("code")
-        if code == "outcome_unknown" and self._requests:
-            return  # a newer request has superseded this one
         requeue = code == "wait_timeout" and len(self.spec.names) > 1 and now() + 1 < self._wait_until
         if problem.get("reason") == "max_hold_exceeded":  # a new lease would wait behind this one
             self._lease_may_exist = True

@@ -164,6 +164,10 @@ final class Hold {
                 handleGrant(request, message);
             } else if (event.equals("jeopardy")) {
                 manager.failOver(request.pipeline());
+                if (phase == Phase.WAITING) { // it is no longer known whether another client holds the resource
+                    request.queued = false;
+                    lastError = "it cannot renew the queued request (" + message.string("reason") + ")";
+                }
             } else if (event.equals("offered")) { // the grant follows once the sidecar knows that this process runs
                 request.pipeline().sendKeepalive();
             } else if (event.equals("queued") && phase == Phase.HELD) {
