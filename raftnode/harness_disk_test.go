@@ -214,14 +214,19 @@ type faultyDisk struct {
 }
 
 func (d *faultyDisk) delaySync() {
+	var done <-chan time.Time
 	switch d.fault.Load() {
 	case faultmatrix.HungDisk:
-		<-d.repaired
 	case faultmatrix.SlowDisk:
-		select {
-		case <-time.After(faultmatrix.SlowSyncLatency):
-		case <-d.repaired:
-		}
+		done = time.After(faultmatrix.SlowSyncLatency)
+	case faultmatrix.KillWithSlowFollower:
+		done = time.After(faultmatrix.SlowFollowerSyncLatency)
+	default:
+		return
+	}
+	select {
+	case <-done:
+	case <-d.repaired:
 	}
 }
 

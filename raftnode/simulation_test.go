@@ -206,9 +206,9 @@ func (tc *testCluster) restartVoterFromSnapshot() {
 }
 
 // faultMatrixSample names the cells that the default suite runs.
-var faultMatrixSample = []string{"slow_disk/leader", "hung_disk/leader", "cut_both/leader"}
+var faultMatrixSample = []string{"slow_disk/leader", "hung_disk/leader", "cut_both/leader", "kill_with_slow_follower/leader"}
 
-// One faulty node does not affect the clients of the other nodes (P17).
+// One faulty node does not affect the clients of the other nodes, and its remote clients move (P17).
 func TestFaultMatrix_FakeTime_OtherNodesKeepGrants(t *testing.T) {
 	t.Parallel()
 	all := slices.DeleteFunc(faultmatrix.Cells(), func(c faultmatrix.Cell) bool { return c.Fault == faultmatrix.SlowCPU })
@@ -254,6 +254,11 @@ func (tc *testCluster) runFaultCell(cell faultmatrix.Cell, disks faultyDisks) {
 	}[cell.Role]
 	disk := disks[faulty.name]
 	defer close(disk.repaired)
+	if cell.Fault == faultmatrix.KillWithSlowFollower {
+		slow := disks[tc.hostWithRole(Voter).name]
+		slow.fault.Store(cell.Fault)
+		defer close(slow.repaired)
+	}
 	var healthy []faultmatrix.Sidecar
 	for _, h := range tc.hosts {
 		if h != faulty {
@@ -262,7 +267,13 @@ func (tc *testCluster) runFaultCell(cell faultmatrix.Cell, disks faultyDisks) {
 			healthy = append(healthy, s)
 		}
 	}
-	delay := cell.Run(tc.t, faulty.name, healthy, func() { faulty.injectFault(cell.Fault, disk) })
+	network := faultmatrix.Network{
+		Dial: func(ctx context.Context, node string) (net.Conn, error) {
+			return tc.net.Host("192.0.2.2").Dial(ctx, node+APIPort)
+		},
+		SetClock: func(c *client.Client) { ExternalHooks.SetClock(c, faulty.clock.SinceBoot) },
+	}
+	delay := cell.Run(tc.t, faulty.name, healthy, network, func() { faulty.injectFault(cell.Fault, disk) })
 	tc.t.Logf("the slowest acquire took %v", delay)
 	if delay > cell.MaxDelay {
 		cell.Errorf(tc.t, "an acquire took %v, want at most %v", delay, cell.MaxDelay)
@@ -286,7 +297,7 @@ func (h *testHost) newMatrixSidecar() faultmatrix.Sidecar {
 func (h *testHost) injectFault(fault faultmatrix.Fault, disk *faultyDisk) {
 	tc := h.cluster
 	switch fault {
-	case faultmatrix.Kill:
+	case faultmatrix.Kill, faultmatrix.KillWithSlowFollower:
 		h.kill()
 	case faultmatrix.Pause:
 		tc.net.Pause(h.name, faultmatrix.Duration)

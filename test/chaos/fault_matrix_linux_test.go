@@ -3,7 +3,9 @@
 package chaos_test
 
 import (
+	"context"
 	"fmt"
+	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -18,7 +20,7 @@ import (
 	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
-// One faulty node does not affect the clients of the other nodes (P17).
+// One faulty node does not affect the clients of the other nodes, and its remote clients move (P17).
 func TestFaultMatrix_RealProcesses_OtherNodesKeepGrants(t *testing.T) {
 	// Starting several clusters at once would take the CPUs from the cells that are being measured.
 	starts := time.NewTicker(5 * time.Second)
@@ -57,14 +59,17 @@ func runFaultCell(t *testing.T, cell faultmatrix.Cell) {
 		defer superviseCommand(t, cell, g, n, "run")()
 		defer superviseCommand(t, cell, g, n, "elect")()
 	}
-	delay := cell.Run(t, faulty.Name, healthy, func() {
+	network := faultmatrix.Network{Dial: func(ctx context.Context, node string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, "tcp", nodeNamed(g, node).API)
+	}}
+	delay := cell.Run(t, faulty.Name, healthy, network, func() {
 		if (g.Leader() == faulty) != (cell.Role == faultmatrix.Leader) {
 			t.Fatal("the Raft leader changed before the fault; run this test on an idle machine")
 		}
 		inject(faulty)
 	})
 	t.Logf("the slowest acquire took %v", delay)
-	limit := faultmatrix.Duration / 2
+	limit := max(faultmatrix.Duration/2, cell.MaxDelay)
 	if testenv.Timing() {
 		limit = cell.MaxDelay
 	}
@@ -85,14 +90,21 @@ func newClusterForFault(t *testing.T, fault faultmatrix.Fault) (*testcluster.Clu
 		}
 	}
 	g := testcluster.NewUnstarted(t, faultmatrix.Size)
-	if diskFault, ok := matrixDiskFaults[fault]; ok {
-		disks := map[*testcluster.Node]*testcluster.Disk{}
-		for _, n := range g.Nodes {
-			disks[n] = n.InterceptDisk()
-		}
-		return g, func(n *testcluster.Node) { disks[n].Inject(diskFault) }
+	diskFault, ok := matrixDiskFaults[fault]
+	if !ok {
+		return g, matrixProcessFaults[fault]
 	}
-	return g, matrixProcessFaults[fault]
+	disks := map[*testcluster.Node]*testcluster.Disk{}
+	for _, n := range g.Nodes {
+		disks[n] = n.InterceptDisk()
+	}
+	if fault == faultmatrix.KillWithSlowFollower {
+		return g, func(leader *testcluster.Node) {
+			disks[awaitNodeWithRole(t, g, faultmatrix.Follower)].Inject(diskFault)
+			leader.Kill()
+		}
+	}
+	return g, func(n *testcluster.Node) { disks[n].Inject(diskFault) }
 }
 
 var (
@@ -106,6 +118,8 @@ var (
 		faultmatrix.HungDisk:    {WriteDelay: time.Hour, SyncDelay: time.Hour},
 		faultmatrix.FullDisk:    {WriteError: syscall.ENOSPC},
 		faultmatrix.FailingDisk: {SyncError: syscall.EIO},
+
+		faultmatrix.KillWithSlowFollower: {SyncDelay: faultmatrix.SlowFollowerSyncLatency},
 	}
 	matrixNetworkFaults = map[faultmatrix.Fault]struct{ inbound, outbound float64 }{
 		faultmatrix.CutBoth:     {1, 1},
@@ -134,6 +148,10 @@ func awaitNodeWithRole(t *testing.T, g *testcluster.Cluster, role faultmatrix.Ro
 		faultmatrix.NonVoter: r.NonVoters[0],
 		faultmatrix.Proxy:    r.Proxies[0],
 	}[role]
+	return nodeNamed(g, name)
+}
+
+func nodeNamed(g *testcluster.Cluster, name string) *testcluster.Node {
 	return g.Nodes[slices.IndexFunc(g.Nodes, func(n *testcluster.Node) bool { return n.Name == name })]
 }
 

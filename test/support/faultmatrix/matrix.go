@@ -1,6 +1,6 @@
-// Package faultmatrix checks that one faulty node does not affect the clients of the other nodes. It defines the table
-// of faults and roles, the clients, and the requirements. Package raftnode runs the table on a fake clock, and
-// test/chaos runs it with real processes.
+// Package faultmatrix checks that one faulty node does not affect the clients of the other nodes, and that its own
+// remote clients move to another node. It defines the table of faults and roles, the clients, and the requirements.
+// Package raftnode runs the table on a fake clock, and test/chaos runs it with real processes.
 package faultmatrix
 
 import "time"
@@ -21,13 +21,18 @@ const (
 	CutInbound  Fault = "cut_inbound"
 	CutOutbound Fault = "cut_outbound"
 	PacketLoss  Fault = "packet_loss" // LossRate applies to each direction
+
+	// KillWithSlowFollower kills the Raft leader while every sync of one follower takes SlowFollowerSyncLatency. That
+	// follower's vote is needed for the election, and its clients count as those of a healthy node.
+	KillWithSlowFollower Fault = "kill_with_slow_follower"
 )
 
 // These constants set the severity of the faults.
 const (
-	SlowSyncLatency = 4 * time.Second
-	CPUShare        = 0.1 // of one core
-	LossRate        = 0.25
+	SlowSyncLatency         = 4 * time.Second
+	SlowFollowerSyncLatency = 600 * time.Millisecond
+	CPUShare                = 0.1 // of one core
+	LossRate                = 0.25
 )
 
 // Role is the role that the faulty node has when the fault starts.
@@ -80,6 +85,10 @@ func (c Cell) String() string { return string(c.Fault) + "/" + string(c.Role) }
 // connection of any other node for longer than its holders can wait.
 func (c Cell) isKnownLimitation() bool { return c.Fault == PacketLoss && c.Role == Leader }
 
+// mayLoseGrants reports whether the holders on the other nodes may lose their grants. An election with a slow voter can
+// take longer than they can wait.
+func (c Cell) mayLoseGrants() bool { return c.isKnownLimitation() || c.Fault == KillWithSlowFollower }
+
 // maxDelayWithHealthyLeader is the MaxDelay of all cells in which the faulty node is not the Raft leader.
 const maxDelayWithHealthyLeader = time.Second
 
@@ -103,7 +112,7 @@ var table = []struct {
 	{PacketLoss, 6 * time.Second, none, none, none}, // see isKnownLimitation
 }
 
-// Cells returns every fault on every role.
+// Cells returns every fault on every role to which it applies.
 func Cells() (cells []Cell) {
 	for _, row := range table {
 		cells = append(cells,
@@ -112,5 +121,5 @@ func Cells() (cells []Cell) {
 			Cell{row.fault, NonVoter, maxDelayWithHealthyLeader, row.member},
 			Cell{row.fault, Proxy, maxDelayWithHealthyLeader, row.proxy})
 	}
-	return cells
+	return append(cells, Cell{KillWithSlowFollower, Leader, 30 * time.Second, unreachable})
 }

@@ -35,48 +35,74 @@ type Sidecar struct {
 	Library *client.Client
 }
 
-// Run starts holders and elected leaders on the healthy nodes, calls inject, and observes them for [Duration]. It fails
-// the test if one loses its grant, or if the status on some node never shows the cell's symptom for the node named
-// faulty. It returns the longest time that an acquire took, which the caller compares with MaxDelay.
-func (c Cell) Run(t *testing.T, faulty string, healthy []Sidecar, inject func()) time.Duration {
+// Run starts holders and elected leaders on the healthy nodes, and remote clients that wait on the node named faulty. It
+// calls inject, and observes them for [Duration]. It fails the test if a holder loses its grant, if a remote client is
+// stranded, or if the status on some node never shows the cell's symptom. It returns the longest time that an acquire
+// took, which the caller compares with MaxDelay.
+func (c Cell) Run(t *testing.T, faulty string, healthy []Sidecar, network Network, inject func()) time.Duration {
 	t.Helper()
 	var clients sync.WaitGroup
 	defer clients.Wait()
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
-	start := func(s Sidecar, run func() error) {
+	remote := startRemoteClients(ctx, t, network, faulty, healthy)
+	clients.Go(remote.running.Wait)
+	start := func(s Sidecar, report reportFunc, run func() error) {
 		clients.Go(func() {
 			if err := run(); err != nil {
-				c.Errorf(t, "%s is faulty, and on %s: %v", faulty, s.Name, err)
+				report(t, "%s is faulty, and on %s: %v", faulty, s.Name, err)
 			}
 		})
 	}
 	for _, s := range healthy {
 		for _, keep := range s.acquireGrants(t) {
-			start(s, func() error { return keep(ctx) })
+			start(s, reporter(c.mayLoseGrants()), func() error { return keep(ctx) })
 		}
 	}
 	sleep(ctx, warmUpInterval)
 	inject()
+	clients.Go(func() { remote.release(ctx) })
 	delays := make([]time.Duration, len(healthy))
 	for i, s := range healthy {
-		start(s, func() error { return s.awaitSymptom(ctx, faulty, c.symptom) })
+		start(s, c.Errorf, func() error { return s.awaitSymptom(ctx, faulty, c.symptom) })
 		clients.Go(func() { delays[i] = s.measureAcquires(ctx) })
 	}
 	sleep(ctx, Duration)
 	stop()
 	clients.Wait()
+	c.checkRemoteClients(t, remote)
 	return slices.Max(delays)
+}
+
+func (c Cell) checkRemoteClients(t *testing.T, remote *remoteClients) {
+	t.Helper()
+	check := func(name string, err error, limitation bool) {
+		if err != nil {
+			reporter(limitation)(t, "the remote %s: %v", name, err)
+		}
+	}
+	// A node that loses packets works just often enough to keep its clients. A paused one cannot tell them anything, and
+	// only the standby has keepalives of its own.
+	check("standby", remote.standby, c.Fault == PacketLoss)
+	check("waiter", remote.waiter, c.Fault == PacketLoss || c.Fault == Pause)
+	check("watcher", remote.watcher, c.Fault == PacketLoss || c.Fault == Pause)
 }
 
 // Errorf reports a violated requirement. It fails the test unless the cell is a known limitation.
 func (c Cell) Errorf(t *testing.T, format string, args ...any) {
 	t.Helper()
-	if c.isKnownLimitation() {
-		t.Logf("known limitation: "+format, args...)
-		return
+	reporter(c.isKnownLimitation())(t, format, args...)
+}
+
+// A reportFunc reports a violated requirement.
+type reportFunc func(t *testing.T, format string, args ...any)
+
+// reporter returns a function that fails the test, or only logs if the violation is a known limitation.
+func reporter(limitation bool) reportFunc {
+	if !limitation {
+		return (*testing.T).Errorf
 	}
-	t.Errorf(format, args...)
+	return func(t *testing.T, format string, args ...any) { t.Logf("known limitation: "+format, args...) }
 }
 
 // A holder keeps a grant until its context is done. It returns an error if the grant is lost before that.
