@@ -11,11 +11,14 @@ import (
 	mathrand "math/rand/v2"
 	"net/http"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/sidelock/sidelock/api"
+	"github.com/sidelock/sidelock/client"
 	"github.com/sidelock/sidelock/test/support/linearizability"
 	"github.com/sidelock/sidelock/test/support/testcluster"
 	"github.com/sidelock/sidelock/test/support/testenv"
@@ -57,7 +60,7 @@ type lockView struct {
 func (c *modelClient) run(ctx context.Context) {
 	views := map[string]lockView{}
 	for ctx.Err() == nil {
-		name := fmt.Sprintf("lock-%04d", c.log.elapsed()/nameRotationInterval)
+		name := c.log.currentName()
 		if c.rng.IntN(3) == 0 {
 			name += "-expiring"
 		}
@@ -203,4 +206,76 @@ func (c *modelClient) parseResponse(a testcluster.Response) linearizability.Resp
 		resp.Token, resp.ForceReleased = holders[0].Token, holders[0].EndReason != ""
 	}
 	return resp
+}
+
+// readersPerClient is the number of goroutines that share a Go client, so that identical reads can share a request.
+const readersPerClient = 2
+
+// holderReader reads a lock's holder from one sidecar with the Go client, often enough for it to use the read pipeline.
+type holderReader struct {
+	t       *testing.T
+	firstID int // the goroutines have consecutive client IDs
+	node    *testcluster.Node
+	log     *operationLog
+	seed    uint64
+}
+
+// run replaces the client regularly, because a client avoids the pipeline for a minute if a fault keeps it from opening one.
+func (r *holderReader) run(ctx context.Context) {
+	transport := new(plainReadDetector)
+	defer transport.CloseIdleConnections()
+	for round := uint64(0); ctx.Err() == nil; round++ {
+		c, err := client.New("http://"+r.node.API, client.WithTransport(transport))
+		if err != nil {
+			r.t.Error(err)
+			return
+		}
+		end := time.Now().Add(nameRotationInterval)
+		var readers sync.WaitGroup
+		for id := r.firstID; id < r.firstID+readersPerClient; id++ {
+			rng := mathrand.New(mathrand.NewPCG(r.seed+round, uint64(id)))
+			readers.Go(func() {
+				for ctx.Err() == nil && time.Now().Before(end) {
+					r.read(ctx, c, id)
+					sleep(ctx, time.Duration(rng.IntN(32))*time.Millisecond)
+				}
+			})
+		}
+		readers.Wait()
+		c.Close()
+	}
+}
+
+// read records one read unless it fails.
+func (r *holderReader) read(ctx context.Context, c *client.Client, id int) {
+	var plain atomic.Bool
+	ctx, cancel := context.WithTimeout(context.WithValue(ctx, plainReadKey{}, &plain), modelRequestTimeout)
+	defer cancel()
+	name := r.log.currentName()
+	op := linearizability.Operation{Client: id, Request: linearizability.Request{Kind: linearizability.GetHolder}, Sent: r.log.elapsed()}
+	holders, err := c.GetHolders(ctx, name)
+	if op.Received = r.log.elapsed(); err != nil {
+		return
+	}
+	state := "free"
+	if len(holders) > 0 {
+		state, op.Response.Token = "held", holders[0].Token
+	}
+	r.log.add(name, op)
+	if !plain.Load() {
+		r.log.count("get-holder/pipelined/" + state)
+	}
+}
+
+// plainReadKey is the context key of an *atomic.Bool that plainReadDetector sets.
+type plainReadKey struct{}
+
+// plainReadDetector is a transport that flags the calls which send a request of their own instead of using the pipeline.
+type plainReadDetector struct{ http.Transport }
+
+func (d *plainReadDetector) RoundTrip(req *http.Request) (*http.Response, error) {
+	if plain, ok := req.Context().Value(plainReadKey{}).(*atomic.Bool); ok {
+		plain.Store(true)
+	}
+	return d.Transport.RoundTrip(req)
 }

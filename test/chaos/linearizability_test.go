@@ -42,6 +42,10 @@ func TestLinearizability_RandomFaults_HistoryMatchesModel(t *testing.T) {
 			rng: mathrand.New(mathrand.NewPCG(seed, uint64(id))), readOnly: id < len(cluster.Nodes)}
 		clients.Go(func() { c.run(ctx) })
 	}
+	for i, node := range cluster.Nodes {
+		r := &holderReader{t: t, firstID: clientCount + 1 + i*readersPerClient, node: node, log: log, seed: seed}
+		clients.Go(func() { r.run(ctx) })
+	}
 	f := &nemesis{t: t, cluster: cluster, rng: mathrand.New(mathrand.NewPCG(seed, 1<<32)), counts: map[string]int{}}
 	injectRequiredFaults(ctx, f)
 	f.injectUntil(ctx, log.start.Add(*chaosDuration), func() error {
@@ -151,6 +155,11 @@ func newOperationLog() *operationLog {
 
 func (l *operationLog) elapsed() time.Duration { return time.Since(l.start) }
 
+// currentName returns the name of the lock that the clients use at present and release.
+func (l *operationLog) currentName() string {
+	return fmt.Sprintf("lock-%04d", l.elapsed()/nameRotationInterval)
+}
+
 func (l *operationLog) add(name string, op linearizability.Operation) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -179,6 +188,12 @@ func (l *operationLog) add(name string, op linearizability.Operation) {
 	}
 }
 
+func (l *operationLog) count(key string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.counts[key]++
+}
+
 // minimumCounts is the number of operations of each kind and outcome that a run needs for every 20 s of
 // -chaos. Without them, a cluster that rejects every request would pass the check.
 var minimumCounts = map[string]int{
@@ -186,6 +201,7 @@ var minimumCounts = map[string]int{
 	"renew/ok": 5, "renew/lease_ended": 5,
 	"release/ok":       20,
 	"force-release/ok": 3, "force-release/stale_token": 3,
+	"get-holder/pipelined/held": 100, "get-holder/pipelined/free": 100,
 	"get/ok": 100, "get/no_value": 20,
 	"put/ok": 50, "put/ok/token": 20, "put/ok/version": 10, "put/stale_token": 20, "put/version_mismatch": 20,
 	"delete/ok": 20, "delete/ok/token": 5, "delete/ok/version": 3, "delete/stale_token": 5, "delete/version_mismatch": 5,

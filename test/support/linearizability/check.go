@@ -1,10 +1,10 @@
 // Package linearizability checks the history of one exclusive lock and its value against a sequential
 // model, using Porcupine (https://github.com/anishathalye/porcupine).
 //
-// The model covers acquiring without a wait, renewing, releasing and force-releasing the lock, and reading, writing and
-// deleting the value, optionally conditional on a fencing token and a version. A lease's TTL is counted from when its
-// last acknowledged acquire or renewal was sent, and the lease may expire at any time after that. The model does not
-// cover queues, semaphores or streams.
+// The model covers acquiring without a wait, renewing, releasing and force-releasing the lock, reading its holder, and
+// reading, writing and deleting the value, optionally conditional on a fencing token and a version. A lease's TTL is counted
+// from when its last acknowledged acquire or renewal was sent, and the lease may expire at any time after that. The model
+// does not cover queues, semaphores or streams.
 package linearizability
 
 import (
@@ -26,6 +26,7 @@ const (
 	Renew        Kind = "renew"
 	Release      Kind = "release"
 	ForceRelease Kind = "force-release"
+	GetHolder    Kind = "get-holder" // reports no holder after a forced release
 	Get          Kind = "get"
 	Put          Kind = "put"
 	Delete       Kind = "delete"
@@ -49,7 +50,7 @@ type Response struct {
 	OutcomeUnknown bool
 
 	Code          string // the error code, or empty on success
-	Token         uint64 // of the grant, or of the holder that Get or lock_held reported; 0 means none
+	Token         uint64 // of the grant, or of the holder that Get, GetHolder or lock_held reported; 0 means none
 	ForceReleased bool   // Get reported that the holder has been force-released
 	Data          string // returned by Get
 	Version       uint64 // returned by Get, Put, Delete or version_mismatch; 0 means none

@@ -78,6 +78,8 @@ func (s *lockState) apply(op *Operation) bool {
 		return s.release(req, &resp)
 	case ForceRelease:
 		return s.forceRelease(req, &resp)
+	case GetHolder:
+		return s.getHolder(&resp)
 	case Get:
 		return s.get(&resp)
 	case Put, Delete:
@@ -148,6 +150,13 @@ func (s *lockState) forceRelease(req *Request, resp *Response) bool {
 		s.clearHolder()
 	}
 	return true
+}
+
+func (s *lockState) getHolder(resp *Response) bool {
+	if !s.hasValidHolder() {
+		return resp.Token == 0
+	}
+	return resp.Token != 0 && s.token.observe(resp.Token)
 }
 
 func (s *lockState) get(resp *Response) bool {

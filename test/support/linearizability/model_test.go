@@ -39,6 +39,10 @@ func get(data string, version uint64) Operation {
 	return Operation{Request: Request{Kind: Get}, Response: Response{Data: data, Version: version}}
 }
 
+func getHolder(token uint64) Operation {
+	return Operation{Request: Request{Kind: GetHolder}, Response: Response{Token: token}}
+}
+
 func getMissing() Operation { return get("", 0).fails(api.CodeNoValue) }
 
 func (op Operation) withToken(token uint64) Operation   { op.Request.Token = token; return op }
@@ -96,6 +100,10 @@ func TestCheck_StaleRead_IsRejected(t *testing.T) {
 		"missed forced release": {inOrder(put("x", 1), acquire("a", 2), forceRelease(2, false)),
 			Operation{Request: Request{Kind: Get}, Response: Response{Data: "x", Version: 1, Token: 2, ForceReleased: true}},
 			get("x", 1).heldBy(2)},
+		"holder read misses a grant":          {inOrder(acquire("a", 1)), getHolder(1), getHolder(0)},
+		"holder read misses a release":        {inOrder(acquire("a", 1), release("a")), getHolder(0), getHolder(1)},
+		"holder read misses a forced release": {inOrder(acquire("a", 1), forceRelease(1, false)), getHolder(0), getHolder(1)},
+		"holder read misses a successor":      {inOrder(acquire("a", 1), release("a"), acquire("b", 2)), getHolder(2), getHolder(1)},
 		"older than an earlier read": {inOrder(put("x", 1), put("y", 2).during(10, 100), get("y", 2).during(20, 30)),
 			get("y", 2), get("x", 1)},
 	})
