@@ -424,15 +424,18 @@ func TestTransfer_LeaderSyncsSlowly_NextLeaderStays(t *testing.T) {
 	})
 }
 
-// syncDelays sets how long the syncs of each host take. Hosts must not restart.
+// syncDelays sets how long the syncs of each host take, also after a restart.
 type syncDelays []*atomic.Int64
 
 // install is an option for runCluster, which starts the hosts in order.
 func (s *syncDelays) install(tc *testCluster) {
 	tc.configureDeps = func(d *Deps) {
-		delay := new(atomic.Int64)
+		h, delay := tc.hosts[len(*s)], new(atomic.Int64)
 		*s = append(*s, delay)
-		d.tuneStore = func(o *store.Options) { o.BeforeSync = func(bool) { time.Sleep(time.Duration(delay.Load())) } }
+		h.configureDeps = func(d *Deps) {
+			d.tuneStore = func(o *store.Options) { o.BeforeSync = func(bool) { time.Sleep(time.Duration(delay.Load())) } }
+		}
+		h.configureDeps(d)
 	}
 }
 

@@ -56,6 +56,9 @@ const (
 // anything.
 func (s *rpcSender) AppendEntries(id raft.ServerID, _ raft.ServerAddress, args *raft.AppendEntriesRequest,
 	resp *raft.AppendEntriesResponse) error {
+	if isHeartbeat(args) {
+		s.lastHeartbeat.Store(&sentHeartbeat{args.Term, time.Now()})
+	}
 	for rest := args; ; {
 		if !isHeartbeat(args) && !s.isLeaderInTerm(args.Term) {
 			return raft.ErrNotLeader

@@ -76,7 +76,7 @@ func (in *rpcInbox) dispatchLoop() {
 			in.observeLeader(rpc.Command)
 			if req, ok := rpc.Command.(*raft.RequestPreVoteRequest); ok && req.Term == 0 { // no candidate has this term
 				in.serveProbe(rpc, req)
-			} else if !in.ackHeartbeatDuringLogWrite(rpc) {
+			} else if !in.ackHeartbeatDuringLogWrite(rpc) && !in.denyPreVoteDuringElection(rpc) {
 				q.add(in.delayResponseUntilDurable(rpc))
 			}
 		case out <- head:

@@ -30,6 +30,7 @@ type rpcSender struct {
 	peerProgress             sync.Map      // peer ID to followerProgress
 
 	commitMonitor commitStallMonitor
+	lastHeartbeat atomic.Pointer[sentHeartbeat] // see hasJustLostQuorum
 }
 
 // followerProgress is how much of this node's log a peer has.
@@ -107,24 +108,6 @@ func (s *rpcSender) MinIndexNeededByFollowers() (first uint64) {
 // in New.
 func (s *rpcSender) AppendEntriesPipeline(id raft.ServerID, _ raft.ServerAddress) (raft.AppendPipeline, error) {
 	return s.netTransport.AppendEntriesPipeline(id, raftAddress(id))
-}
-
-func (s *rpcSender) RequestVote(id raft.ServerID, _ raft.ServerAddress, req *raft.RequestVoteRequest,
-	resp *raft.RequestVoteResponse) error {
-	if err := s.commitMonitor.stepDownError(); err != nil {
-		return err
-	}
-	return s.sendWithRedial(raftAddress(id), func() error { return s.netTransport.RequestVote(id, raftAddress(id), req, resp) })
-}
-
-func (s *rpcSender) RequestPreVote(id raft.ServerID, _ raft.ServerAddress, req *raft.RequestPreVoteRequest,
-	resp *raft.RequestPreVoteResponse) error {
-	if err := s.commitMonitor.stepDownError(); err != nil && req.Term > 0 { // not from probePeer
-		return err
-	}
-	return s.sendWithRedial(raftAddress(id), func() error {
-		return s.netTransport.RequestPreVote(id, raftAddress(id), req, resp)
-	})
 }
 
 // PeerDeclinesCampaign reports whether a peer would rather leave an early election to another voter; see

@@ -36,6 +36,10 @@ func (t *Transport) sendProbe(id raft.ServerID, kind probeKind, limit time.Durat
 
 // serveProbe responds to a probe without involving raft. It does not block.
 func (t *Transport) serveProbe(rpc raft.RPC, req *raft.RequestPreVoteRequest) {
+	if t.hasJustLostQuorum() {
+		rpc.Respond(&raft.RequestPreVoteResponse{}, errSittingOut)
+		return
+	}
 	kind, limit, v := probeKind(req.LastLogTerm), time.Duration(req.LastLogIndex), t.raftView()
 	if kind == probeLiveness {
 		rpc.Respond(t.inbox.probeResponse(), nil)

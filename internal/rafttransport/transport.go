@@ -99,6 +99,10 @@ type Config struct {
 	// block until the state that the data depends on is durable. If it returns an error, the connection is closed.
 	BeforeSend func() error
 
+	// LastTermWrite, if not nil, returns when the last write of a new term or vote started and ended. end is zero while the
+	// write is in progress. It must not block.
+	LastTermWrite func() (start, end time.Time)
+
 	// RewriteVote stores the current term and vote again, to measure the disk. If it is nil, the disk counts as slow.
 	RewriteVote func() error
 
@@ -116,6 +120,9 @@ type Config struct {
 	OnLeaderDown func()
 	// OnNewLeader, if not nil, is called when the first AppendEntries request of a term arrives. It must not block.
 	OnNewLeader func()
+	// OnVoteResponse, if not nil, is called with the time that a voter took to grant or deny this node's vote request, even
+	// if raft has stopped waiting for it. That includes the time in BeforeSend. It must not block.
+	OnVoteResponse func(took time.Duration)
 
 	// LeaderSilenceTimeout is how long the Raft leader may send nothing before this node probes it. If the leader is
 	// still silent after another LeaderProbeTimeout, LeaderDown becomes true. Zero disables the check.

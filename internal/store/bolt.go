@@ -88,11 +88,9 @@ func (d *Dir) saveRaftState(s raftState) (err error) {
 	if err := d.raftDB.Set([]byte(raftStateKey), raw); err != nil {
 		return err
 	}
-	d.lastTermWriteDuration.Store(int64(time.Since(start)))
-	if d.options.OnFsync != nil {
-		for range syncs {
-			d.options.OnFsync(time.Since(start).Seconds()/syncs, 0)
-		}
+	perSync := time.Since(start).Seconds() / syncs
+	for range syncs {
+		d.recordSync(perSync, 0)
 	}
 	return nil
 }

@@ -42,7 +42,7 @@ func (d *Dir) openRaftStores() error {
 		inner:      d.wal,
 		path:       d.logDir().path,
 		failStop:   d.failStop,
-		onFsync:    d.options.OnFsync,
+		onFsync:    d.recordSync,
 		beforeSync: d.options.BeforeSync,
 		saveTerm:   d.stable.saveTermNow,
 	}
@@ -235,13 +235,22 @@ func (d *Dir) SaveTerm() error { return d.stable.SaveTerm() }
 // StoredTerm returns Raft's term as it is on disk.
 func (d *Dir) StoredTerm() uint64 { return d.stable.storedTerm() }
 
+// LastTermWrite returns when the last write of a new term or vote started and ended. end is zero while that write is in
+// progress, and both are zero if there has been none. It does not wait for the disk.
+func (d *Dir) LastTermWrite() (start, end time.Time) { return d.stable.lastWrite() }
+
 // LogWriteInProgress reports whether log entries are being written or synced, and since when. It does not wait for the
 // disk.
 func (d *Dir) LogWriteInProgress() (since time.Time, writing bool) { return d.log.WriteInProgress() }
 
-// LastTermWriteDuration returns how long the last write of Raft's term or vote took.
-func (d *Dir) LastTermWriteDuration() time.Duration {
-	return time.Duration(d.lastTermWriteDuration.Load())
+// LastSyncDuration returns how long the last sync of log entries or of Raft's term or vote took.
+func (d *Dir) LastSyncDuration() time.Duration { return time.Duration(d.lastSyncDuration.Load()) }
+
+func (d *Dir) recordSync(seconds float64, entries int) {
+	d.lastSyncDuration.Store(int64(seconds * float64(time.Second)))
+	if d.options.OnFsync != nil {
+		d.options.OnFsync(seconds, entries)
+	}
 }
 
 // StoredTermAndIndex returns Raft's current term and the index of the last entry, as stored on disk. Each is zero

@@ -49,10 +49,11 @@ type StableStore struct {
 
 	writeSem chan struct{} // semaphore held during a write
 
-	mu              sync.Mutex // never held during a write
-	persisted       raftState  // the state on disk
-	currentTerm     uint64     // current term; may be ahead of the term on disk
-	pendingVoteTerm uint64     // term of a vote whose candidate is not yet known, or 0
+	mu                   sync.Mutex // never held during a write
+	persisted            raftState  // the state on disk
+	currentTerm          uint64     // current term; may be ahead of the term on disk
+	writeStart, writeEnd time.Time  // see Dir.LastTermWrite
+	pendingVoteTerm      uint64     // term of a vote whose candidate is not yet known, or 0
 }
 
 var _ raft.StableStore = (*StableStore)(nil)
@@ -141,6 +142,12 @@ func (s *StableStore) storedTerm() uint64 {
 	return s.persisted.Term
 }
 
+func (s *StableStore) lastWrite() (start, end time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.writeStart, s.writeEnd
+}
+
 // GetUint64 returns the current term, or the term of the last vote. It returns 0 if there is none.
 func (s *StableStore) GetUint64(key []byte) (uint64, error) {
 	s.mu.Lock()
@@ -188,10 +195,13 @@ func (s *StableStore) updateAndSave(change func(next *raftState)) error {
 		return s.failStop.reportFatal(fmt.Errorf("%s: second vote in term %d: already voted for %q, now asked to vote for %q",
 			s.file, cur.VoteTerm, cur.VotedFor, next.VotedFor))
 	}
+	s.mu.Lock()
+	s.writeStart, s.writeEnd = time.Now(), time.Time{}
+	s.mu.Unlock()
 	err := s.failStop.runDiskOp(s.file, opWriteRaftState, func() error { return s.saveToDisk(next) })
 	if err == nil {
 		s.mu.Lock()
-		s.persisted = next
+		s.persisted, s.writeEnd = next, time.Now()
 		s.mu.Unlock()
 	}
 	return err

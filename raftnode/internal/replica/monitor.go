@@ -15,9 +15,6 @@ const (
 	// maxRejectionsDuringTransfer is how many times a pending leadership transfer may make the leader's initialization
 	// fail. After that, raft is restarted.
 	maxRejectionsDuringTransfer = 4
-	// maxElectionTimeout caps the election timeout on a slow disk, so that one slow write cannot delay the next
-	// election for long.
-	maxElectionTimeout = 6 * time.Second
 )
 
 // runMonitor starts a LeaderTerm when this node becomes the leader and stops it when the term is over. It checks
@@ -117,23 +114,17 @@ func (m *raftMonitor) syncWithRaftState(now time.Time) {
 // separate, usually longer timeout, so that it sends fewer heartbeats and an idle cluster uses less CPU. Followers
 // keep the normal timeout, and so detect a failure just as quickly.
 func (m *raftMonitor) updateTimeouts(leads bool) {
+	if _, leader := m.instance.Raft.LeaderWithID(); leader != "" {
+		m.slowestVote.reset() // the backoff ends with the election
+	}
 	heartbeat := m.cfg.Timing.HeartbeatTimeout
-	election := m.electionTimeout()
 	if leads {
 		heartbeat = m.cfg.Timing.LeaderHeartbeatTimeout
-		election = max(election, heartbeat) // raft requires this
 	}
 	m.instance.reloadConfig(m.cfg.Log, func(c *raft.ReloadableConfig) {
-		c.HeartbeatTimeout, c.ElectionTimeout = heartbeat, election
+		c.HeartbeatTimeout = heartbeat
+		c.ElectionTimeout = max(m.electionTimeout(), heartbeat) // raft rejects a shorter one
 	})
-}
-
-// electionTimeout returns how long a candidate waits for votes before it retries. The configured timeout is raised
-// on a slow disk, because an election takes two writes in sequence: the candidate stores its vote, and then the
-// voters store theirs. If candidates gave up sooner, no leader would ever be elected. This is the "Election
-// timeout" workaround.
-func (r *Replica) electionTimeout() time.Duration {
-	return max(r.cfg.Timing.ElectionTimeout, min(3*r.cfg.Dir.LastTermWriteDuration(), maxElectionTimeout))
 }
 
 func (m *raftMonitor) stopTerm() {

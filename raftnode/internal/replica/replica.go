@@ -74,6 +74,7 @@ type Replica struct {
 	leaderInitErr    atomic.Pointer[leaderInitError] // the last failure to initialize as leader, if any
 	contacts         peerContacts
 	electedAt        atomic.Int64 // boot clock time at which this node last won an election
+	slowestVote      slowestVote  // in the current election
 	raftStateChanged Notifier     // signaled when raft's state or leader changes
 }
 
@@ -127,6 +128,8 @@ func (r *Replica) Start(ctx context.Context) error {
 		LastApplied:          func() rafttransport.EntryID { return *r.fsm.lastApplied.Load() },
 		OnLogConflict:        sync.OnceFunc(func() { r.cfg.Fatal(errLogConflict) }),
 		OnLeaderDown:         r.raftStateChanged.Notify,
+		OnVoteResponse:       r.recordVoteResponse,
+		LastTermWrite:        r.cfg.Dir.LastTermWrite,
 		OnNewLeader:          r.raftStateChanged.Notify,
 		LeaderSilenceTimeout: r.cfg.Timing.leaderSilenceTimeout(),
 		LeaderProbeTimeout:   r.cfg.Timing.leaderProbeTimeout(),
@@ -152,7 +155,8 @@ func (r *Replica) Start(ctx context.Context) error {
 	log.SetCompactionFloor(inst.Transport.MinIndexNeededByFollowers)
 	var started atomic.Pointer[raft.Raft]
 	log.SetDeferredSync(func(entries []*raft.Log) bool { return canDeferSync(started.Load(), entries) })
-	inst.Raft, err = raft.NewRaft(inst.config, r.fsm, trackingLogStore{logs, &inst.nonCommands}, stable, trackingStore, inst.Transport)
+	inst.Raft, err = raft.NewRaft(inst.config, r.fsm, trackingLogStore{logs, &inst.nonCommands},
+		voteObservingStore{stable, r.raiseElectionTimeout}, trackingStore, inst.Transport)
 	if err != nil {
 		return errors.Join(fmt.Errorf("start raft: %w", err), inst.Transport.Close())
 	}
