@@ -182,7 +182,7 @@ func TestFailover_LeaderLosesQuorumBriefly_IsNotReelected(t *testing.T) {
 	}, withLANTiming)
 }
 
-// One voter is down, and the other lacks the leader's last entry.
+// One voter is down, and the other is missing the leader's last entry.
 func TestFailover_OnlyFormerLeaderCanWin_IsReelectedSoon(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
 		tc.sleep(5 * time.Second)

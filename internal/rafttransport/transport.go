@@ -99,7 +99,7 @@ type Config struct {
 	// block until the state that the data depends on is durable. If it returns an error, the connection is closed.
 	BeforeSend func() error
 
-	// LastTermWrite, if not nil, returns when the last write of a new term or vote started and ended. end is zero while the
+	// LastTermWrite, if not nil, returns when the last write of a new term or vote started and finished. end is zero while the
 	// write is in progress. It must not block.
 	LastTermWrite func() (start, end time.Time)
 

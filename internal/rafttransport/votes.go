@@ -6,11 +6,11 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// MaxVoteDuration is how long a candidate keeps asking a voter that does not respond. It allows for a vote that the voter
+// maxVoteDuration is how long a candidate keeps asking a voter that does not respond. It allows for a vote that the voter
 // is already storing and then for the requested one, each of which takes two syncs.
-const MaxVoteDuration = 6 * time.Second
+const maxVoteDuration = 6 * time.Second
 
-// RequestVote implements raft.Transport. It reports the duration of each answered request to Config.OnVoteResponse.
+// RequestVote implements raft.Transport. It reports the time until each response to Config.OnVoteResponse.
 func (s *rpcSender) RequestVote(id raft.ServerID, _ raft.ServerAddress, req *raft.RequestVoteRequest,
 	resp *raft.RequestVoteResponse) error {
 	start := time.Now()
@@ -34,7 +34,7 @@ func (s *rpcSender) RequestPreVote(id raft.ServerID, _ raft.ServerAddress, req *
 // sendAsCandidate sends a vote or pre-vote request, unless this node is sitting out the election.
 //
 // A voter responds to neither while it stores a vote, which can take longer than IOTimeout, and raft asks only once. A
-// request that times out is therefore repeated for as long as this node is a candidate in term, up to MaxVoteDuration. A
+// request that times out is therefore repeated for as long as this node is a candidate in term, up to maxVoteDuration. A
 // voter grants a repeated request again. This is part of the "Election timeout" workaround.
 func (s *rpcSender) sendAsCandidate(id raft.ServerID, term uint64, request func() error) error {
 	if err := s.commitMonitor.stepDownError(); err != nil {
@@ -47,7 +47,7 @@ func (s *rpcSender) sendAsCandidate(id raft.ServerID, term uint64, request func(
 		start := time.Now()
 		err := s.sendWithRedial(raftAddress(id), request)
 		timedOut := err != nil && time.Since(start) >= s.cfg.IOTimeout
-		if !timedOut || time.Since(first) >= MaxVoteDuration || !s.isCandidateInTerm(term) {
+		if !timedOut || time.Since(first) >= maxVoteDuration || !s.isCandidateInTerm(term) {
 			return err
 		}
 	}

@@ -110,7 +110,7 @@ func TestSitOut_LeaderStepsDown_LastsUntilNextTermOrTimeout(t *testing.T) {
 		"still the leader": {raft.Leader, 5, 0, false},
 		"stepped down":     {raft.Candidate, 5, 0, true},
 		"later term":       {raft.Candidate, 6, 0, false},
-		"nobody else won":  {raft.Candidate, 5, DefaultIOTimeout, false},
+		"no successor":     {raft.Candidate, 5, DefaultIOTimeout, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			runSimulated(t, func(t *testing.T, n *simnet.Net) {

@@ -235,7 +235,7 @@ func (d *Dir) SaveTerm() error { return d.stable.SaveTerm() }
 // StoredTerm returns Raft's term as it is on disk.
 func (d *Dir) StoredTerm() uint64 { return d.stable.storedTerm() }
 
-// LastTermWrite returns when the last write of a new term or vote started and ended. end is zero while that write is in
+// LastTermWrite returns when the last write of a new term or vote started and finished. end is zero while that write is in
 // progress, and both are zero if there has been none. It does not wait for the disk.
 func (d *Dir) LastTermWrite() (start, end time.Time) { return d.stable.lastWrite() }
 

@@ -115,7 +115,7 @@ var workaroundMutants = []mutant{
 	},
 	{
 		Workaround: "Reelected leader",
-		Name:       "a leader that has lost its quorum campaigns at once",
+		Name:       "a leader that has lost its quorum campaigns immediately",
 		File:       "internal/rafttransport/votes.go",
 		Old:        "return last != nil &&",
 		New:        "return false && last != nil &&",
@@ -124,7 +124,7 @@ var workaroundMutants = []mutant{
 	},
 	{
 		Workaround: "Reelected leader",
-		Name:       "it sits out although nobody else can win",
+		Name:       "it sits out although no other voter can win",
 		File:       "internal/rafttransport/votes.go",
 		Old:        "time.Since(last.sentAt) < s.cfg.IOTimeout",
 		New:        "time.Since(last.sentAt) < time.Hour",
