@@ -230,15 +230,18 @@ func TestSubscribe_Filter_DeliversOnlyMatchingEvents(t *testing.T) {
 	})
 }
 
-func TestSubscription_Partition_ReportsAge(t *testing.T) {
+func TestSubscription_Partition_ReportsAgeAndRejectsNewOnes(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
 		h := tc.follower()
 		tc.sleep(time.Second)
-		tc.isolate(h)
-		tc.sleep(2 * time.Minute)
 		sub, err := h.runningNode().Subscribe(timeoutCtx(time.Second), nil, events.Filter{})
 		if err != nil {
 			t.Fatal(err)
+		}
+		tc.isolate(h)
+		tc.sleep(2 * time.Minute)
+		if _, err := h.runningNode().Subscribe(timeoutCtx(time.Second), nil, events.Filter{}); !errors.Is(err, ErrNoReplica) {
+			t.Errorf("a new subscription got %v, want ErrNoReplica", err)
 		}
 		for range 4 {
 			if _, err := sub.Next(timeoutCtx(500 * time.Millisecond)); err != nil && !errors.Is(err, context.DeadlineExceeded) {
