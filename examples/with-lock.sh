@@ -17,13 +17,13 @@ lease=$(</proc/sys/kernel/random/uuid) # a client-chosen lease ID makes every re
 secrets="data = \"lease=$lease\"
 ${SIDELOCK_API_KEY:+header = \"Authorization: Bearer $SIDELOCK_API_KEY\"}"
 unset SIDELOCK_API_KEY # the command does not need it
-form=(-d "wait=${wait}s")
+form=()
 while [ "$1" != -- ]; do
   form+=(--data-urlencode "$1")
   shift
 done
 shift
-response=$(mktemp) valid_ms=0 exit_code=''
+response=$(mktemp) valid_ms=0 exit_code='' wait_until=''
 
 # Sets $now to the number of milliseconds since boot.
 read_clock() {
@@ -31,17 +31,20 @@ read_clock() {
   now=$((10#${now/./} * 10))
 }
 
-# Sends a request with retries, sets $code to the HTTP status, and writes the body to $response.
+# Sends a request, sets $code to the HTTP status, and writes the body to $response. It makes four
+# attempts, or more if it may wait for the lock until $wait_until.
 request() {
   read_clock
   sent_at=$now
-  for _ in 1 2 3 4; do # --retry-all-errors requires curl 7.71
+  for ((attempt = 1; ; attempt++)); do # --retry-all-errors requires curl 7.71
     curl -K - -sS --noproxy '*' --path-as-is -o "$response" -w '%{http_code}' \
-      "$@" "$lock" <<<"$secrets" >"$response.code" &
+      ${wait_until:+-d "wait=$((wait_until > now ? wait_until - now : 0))ms"} "$@" "$lock" <<<"$secrets" >"$response.code" &
     wait $! || echo 000 >"$response.code" # curl also fails if the response body is missing
     code=$(<"$response.code")
     [[ $code = 000 || $code = 429 || $code = 5* ]] || break
     sleep 1
+    read_clock
+    ((attempt < 4 || now < ${wait_until:-0})) || break
   done
 }
 
@@ -86,6 +89,7 @@ cleanup() {
   trap '' TERM INT HUP QUIT PIPE
   kill $(jobs -p) 2>/dev/null && wait
   stop_job
+  wait_until=''
   request -m 5 -X DELETE ${exit_code:+-d "exit_code=$exit_code"}
   rm -f "$response" "$response.code"
 }
@@ -93,7 +97,10 @@ trap cleanup EXIT
 trap 'exit 143' TERM INT HUP QUIT
 trap '' TSTP TTIN TTOU # a suspended script could not stop its command
 
+read_clock
+wait_until=$((now + wait * 1000))
 request -m $((wait + 10)) "${form[@]}"
+wait_until=''
 if [ "$code" = 201 ] || [ "$code" = 200 ]; then
   request -m 5 -X PUT # renew to find out how long the lease is valid after the wait
 fi

@@ -63,6 +63,24 @@ func TestHoldScript_ReleaseRejected_Retries(t *testing.T) {
 }
 
 // The sidecar receives the request only after a full TTL, and renews the lock from then on.
+// A node that is cut off keeps rejecting a remote waiter for as long as the outage lasts.
+func TestWithLockScript_LongOutage_RetriesUntilWaitEnds(t *testing.T) {
+	t.Parallel()
+	cluster := testcluster.Start(t, 1)
+	var rejected atomic.Int32
+	server := startProxy(t, cluster.Nodes[0], func(w http.ResponseWriter, r *http.Request) bool {
+		if r.Method != http.MethodPost || rejected.Add(1) > 5 {
+			return false
+		}
+		if wait, err := time.ParseDuration(r.FormValue("wait")); err != nil || rejected.Load() > 1 && wait >= 10*time.Minute {
+			t.Errorf("a retry asks to wait for %q, want the rest of 10m", r.FormValue("wait"))
+		}
+		w.WriteHeader(http.StatusGatewayTimeout)
+		return true
+	})
+	openTerminal(t, cluster).do("SIDELOCK_SERVER="+server+" ./with-lock.sh patient 600 -- echo working", "working")
+}
+
 func TestHoldScript_RequestDelayedByTTL_RunsCommand(t *testing.T) {
 	t.Parallel()
 	cluster := testcluster.Start(t, 1)
