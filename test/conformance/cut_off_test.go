@@ -75,16 +75,30 @@ func TestClient_NodeCutOff_WaitersMoveToAnotherAddress(t *testing.T) {
 	startProxy(t, "tcp", addrs[0], cutOff.API)
 	prefix := withHostsFile(t, fmt.Sprintf("127.0.0.1 localhost\n%s locks.test\n%s locks.test\n", firstIP, secondIP))
 	var programs []*program
-	for _, l := range languages(t) {
-		l.command = slices.Concat(prefix, l.command)
-		programs = append(programs, start(t, l, []string{"SIDELOCK_SERVER=http://locks.test:" + port, "RESOLV_MULTI=on"}))
+	remote, env := languages(t), []string{"SIDELOCK_SERVER=http://locks.test:" + port, "RESOLV_MULTI=on"}
+	for i := range remote {
+		remote[i].command = slices.Concat(prefix, remote[i].command)
+		programs = append(programs, start(t, remote[i], env))
 	}
 	f := newFixture(t, nil, "", "http://"+healthy.API)
 	handOver := f.queueBehindCompetitor(programs)
+	var newcomers []*program // connected, but with nothing that would make them move
+	for _, l := range remote {
+		p := start(t, l, env)
+		p.acquire("connect", p.lockName("connect"), longTTL)
+		p.finish("connect")
+		newcomers = append(newcomers, p)
+	}
 	startProxy(t, "tcp", net.JoinHostPort(secondIP, port), healthy.API) // only now, so that all have chosen the first
 
 	cluster.Links.Isolate(cutOff.Name)
 	f.awaitConnectedClients(2 * len(programs))
+	for _, p := range newcomers {
+		p.send("lock", "new", p.lockName("new"), "-", longTTL)
+	}
+	for _, p := range newcomers {
+		p.await("new", "acquired")
+	}
 	handOver()
 }
 

@@ -9,6 +9,7 @@ const { Release } = require("./release.js");
 const { setImmediate } = require("./timers.js");
 
 const MIN_RESPONSE_TIMEOUT_MS = 1000; // applies even if the retry timeout is shorter
+const FAILOVER_TIMEOUT_MS = 2000; // a sidecar that is cut off takes a whole retry timeout to reject an acquire
 const REQUEUE_BACKOFF_MS = 1000; // lets others acquire those of several locks that are free
 const ABANDON_TIMEOUT_MS = 2000;
 const ABANDON_POLL_INTERVAL_MS = 5;
@@ -407,6 +408,8 @@ class Hold {
     const session = this.#session;
     const request = this.#requests.at(-1);
     const isQueued = request?.queued && !request.granted;
+    const isUnanswered = !this.#wasQueued && !request?.granted && time - request?.sentAt > FAILOVER_TIMEOUT_MS;
+    if (isUnanswered) session.failOver(request.pipeline);
     const isBacklogged = request && request.sentAt === undefined && session.progressAt >= previousTickAt;
     const isThrottled = this.#throttled && time < this.#waitDeadline;
     if (isQueued) this.#stalledFor = request.pipeline.silence;

@@ -20,6 +20,8 @@ final class Hold {
 
     /** The longest wait that a sidecar accepts for several locks. After that, the hold enters the queues again. */
     private static final long MAX_MULTI_LOCK_WAIT = 60 * SECOND;
+    /** A sidecar that is cut off takes a whole retry timeout to reject an acquire, so another one is tried sooner. */
+    private static final long FAILOVER_TIMEOUT = 2 * SECOND;
     private static final int MAX_ABANDONED_ACQUIRES = 1000;
 
     private enum Phase { WAITING, HELD, LOST, RELEASING, DONE }
@@ -348,6 +350,9 @@ final class Hold {
             stalledTime = request.pipeline().unresponsiveTime;
         } else {
             stalledTime = progressed && request != null && !request.sent ? 0 : stalledTime + waitedTime;
+        }
+        if (!wasQueued && !acknowledged && request != null && request.sent && now - request.sentAt > FAILOVER_TIMEOUT) {
+            manager.failOver(request.pipeline());
         }
         // A waiter that has been queued waits through an outage, for as long as it would wait for the lock.
         if (wasQueued ? now >= waitDeadline && stalledTime > SECOND : stalledTime > manager.currentRetryTimeout()) {
