@@ -112,7 +112,7 @@ func TestAcquire_ClaimExpiredAndForgotten_IsNotReportedAsHeld(t *testing.T) {
 				}
 				go func() {
 					if forgetWaiter(g, holder); ending == "notification" {
-						g.watchers.Notify([]lease.Event{{Type: lease.EventDequeued, Kind: waiter.Kind, Name: waiter.Name, Lease: waiter.Lease}})
+						notifyDequeued(g, waiter)
 					}
 				}()
 				out, err := s.Acquire(t.Context(), waiter, wait)
@@ -125,6 +125,30 @@ func TestAcquire_ClaimExpiredAndForgotten_IsNotReportedAsHeld(t *testing.T) {
 			})
 		}
 	}
+}
+
+// The resent command queues the lease again, and a renewal of that new claim precedes its withdrawal.
+func TestAcquire_RecreatedClaimIsRenewed_IsNotReportedAsHeld(t *testing.T) {
+	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
+		holder, waiter := queueBehindHolder(t, s, lease.KindLock)
+		g.beforeApply = func(c *lease.Command) {
+			if c.Op == lease.OpDisconnect {
+				time.Sleep(2 * renewCheckInterval)
+			}
+		}
+		go func() {
+			holder.Name = "other" // the lock is not released
+			forgetWaiter(g, holder)
+			notifyDequeued(g, waiter)
+		}()
+		if out, err := s.Acquire(t.Context(), waiter, time.Hour); out.Code != lease.LeaseEnded {
+			t.Errorf("got %q, %v; want lease_ended", out.Code, err)
+		}
+	})
+}
+
+func notifyDequeued(g *fakeCluster, c lease.Command) {
+	g.watchers.Notify([]lease.Event{{Type: lease.EventDequeued, Kind: c.Kind, Name: c.Name, Lease: c.Lease}})
 }
 
 func TestHold_WaitEndsAfterLeaseWasForgotten_IsLostAsExpired(t *testing.T) {
