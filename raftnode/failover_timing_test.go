@@ -128,6 +128,22 @@ func TestElectionBackoff_QuorumLost_NextElectionIsFast(t *testing.T) {
 	}, delays.install, withLANTiming)
 }
 
+// No later write shows that the disks have recovered.
+func TestElectionBackoff_OneSlowSyncInIdleCluster_Ends(t *testing.T) {
+	var delays syncDelays
+	runCluster(t, 3, func(tc *testCluster) {
+		tc.sleep(5 * time.Second)
+		leader, follower := tc.leader(), tc.follower()
+		delays.set(leader, 900*time.Millisecond, 900*time.Millisecond)
+		leader.raft().Barrier(time.Minute)
+		tc.eventually(5*time.Second, "the follower backs off", follower.hasBackedOff)
+		delays.set(leader, 0, 0)
+		if tc.sleep(20 * time.Second); follower.hasBackedOff() {
+			t.Error("the follower keeps a long election timeout")
+		}
+	}, delays.install, withLANTiming)
+}
+
 // The delay makes further split votes likely after the first, which the test forces.
 func TestElectionBackoff_SplitVotesOnHealthyDisks_DoesNotStart(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {

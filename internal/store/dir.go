@@ -53,7 +53,7 @@ type Dir struct {
 	log    *Log
 	stable *StableStore
 
-	lastSyncDuration atomic.Int64 // see LastSyncDuration
+	lastSync atomic.Pointer[syncTiming] // see LastSyncDuration
 
 	writeMu      sync.Mutex // held during writes of membership.json and peers.json
 	membershipMu sync.Mutex // guards membership for readers; never held during disk I/O

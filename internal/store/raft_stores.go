@@ -243,11 +243,22 @@ func (d *Dir) LastTermWrite() (start, end time.Time) { return d.stable.lastWrite
 // disk.
 func (d *Dir) LogWriteInProgress() (since time.Time, writing bool) { return d.log.WriteInProgress() }
 
-// LastSyncDuration returns how long the last sync of log entries or of Raft's term or vote took.
-func (d *Dir) LastSyncDuration() time.Duration { return time.Duration(d.lastSyncDuration.Load()) }
+type syncTiming struct {
+	took    time.Duration
+	endedAt time.Time
+}
+
+// LastSyncDuration returns how long the last sync of log entries or of Raft's term or vote took, or 0 if there has been
+// none within maxAge.
+func (d *Dir) LastSyncDuration(maxAge time.Duration) time.Duration {
+	if last := d.lastSync.Load(); last != nil && time.Since(last.endedAt) < maxAge {
+		return last.took
+	}
+	return 0
+}
 
 func (d *Dir) recordSync(seconds float64, entries int) {
-	d.lastSyncDuration.Store(int64(seconds * float64(time.Second)))
+	d.lastSync.Store(&syncTiming{time.Duration(seconds * float64(time.Second)), time.Now()})
 	if d.options.OnFsync != nil {
 		d.options.OnFsync(seconds, entries)
 	}

@@ -11,9 +11,9 @@ const (
 	// maxElectionTimeout caps the election timeout on slow disks, so that one slow write cannot delay the next
 	// election for long.
 	maxElectionTimeout = 6 * time.Second
-	// slowVoteTTL is how long a slow vote raises the election timeout if no leader is elected. It outlasts one attempt,
-	// which raft ends after up to twice the timeout.
-	slowVoteTTL = 3 * maxElectionTimeout
+	// electionBackoffTTL is the longest time for which one slow vote or sync raises the election timeout. It outlasts one
+	// attempt, which raft ends after up to twice the timeout.
+	electionBackoffTTL = 3 * maxElectionTimeout
 )
 
 // electionTimeout returns how long a candidate waits for votes before it retries. An election takes two writes in
@@ -21,7 +21,7 @@ const (
 // no leader would ever be elected, so the configured timeout is raised if this node's disk or a voter is slow. This is the
 // "Election timeout" workaround.
 func (r *Replica) electionTimeout() time.Duration {
-	needed := max(6*r.cfg.Dir.LastSyncDuration(), 2*r.slowestVote.get())
+	needed := max(6*r.cfg.Dir.LastSyncDuration(electionBackoffTTL), 2*r.slowestVote.get())
 	return max(r.cfg.Timing.ElectionTimeout, min(needed, maxElectionTimeout))
 }
 
@@ -46,7 +46,7 @@ func (v *slowestVote) record(took time.Duration) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if now := time.Now(); took >= v.took || !now.Before(v.expiresAt) {
-		v.took, v.expiresAt = took, now.Add(slowVoteTTL)
+		v.took, v.expiresAt = took, now.Add(electionBackoffTTL)
 	}
 }
 
