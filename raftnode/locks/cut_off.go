@@ -21,8 +21,8 @@ var errCutOff error = &replica.Error{
 		"retry with the same lease ID, through another node if possible",
 }
 
-// cutOffTimer ends a blocking request that this node cannot serve. A plain request has no other way to tell its caller.
-// The zero value does nothing.
+// cutOffTimer cancels a blocking request that this node cannot serve. Unlike a hold, a plain request can notify its caller
+// only by failing. The zero value does nothing.
 type cutOffTimer struct{ timer *time.Timer }
 
 // withCutOffTimer returns a context that is canceled with cause errCutOff when the timer fires, and a function that

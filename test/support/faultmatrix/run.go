@@ -81,7 +81,7 @@ func (c Cell) checkRemoteClients(t *testing.T, remote *remoteClients) {
 			reporter(limitation)(t, "the remote %s: %v", name, err)
 		}
 	}
-	// A node that loses packets works just often enough to keep its clients. A paused one cannot tell them anything, and
+	// A node that loses packets works just often enough to keep its clients. A paused one cannot notify them, and
 	// only the standby has keepalives of its own.
 	check("standby", remote.standby, c.Fault == PacketLoss)
 	check("waiter", remote.waiter, c.Fault == PacketLoss || c.Fault == Pause)
