@@ -32,7 +32,7 @@ read_clock() {
 }
 
 # Sends a request, sets $code to the HTTP status, and writes the body to $response. It makes four
-# attempts, or more if it may wait for the lock until $wait_until.
+# attempts, or more while a sidecar responds and it may wait for the lock until $wait_until.
 request() {
   read_clock
   sent_at=$now
@@ -44,7 +44,7 @@ request() {
     [[ $code = 000 || $code = 429 || $code = 5* ]] || break
     sleep 1
     read_clock
-    ((attempt < 4 || now < ${wait_until:-0})) || break
+    ((attempt < 4 || (code > 0 && now < ${wait_until:-0}))) || break
   done
 }
 

@@ -62,7 +62,6 @@ func TestHoldScript_ReleaseRejected_Retries(t *testing.T) {
 	}
 }
 
-// The sidecar receives the request only after a full TTL, and renews the lock from then on.
 // A node that is cut off keeps rejecting a remote waiter for as long as the outage lasts.
 func TestWithLockScript_LongOutage_RetriesUntilWaitEnds(t *testing.T) {
 	t.Parallel()
@@ -81,6 +80,13 @@ func TestWithLockScript_LongOutage_RetriesUntilWaitEnds(t *testing.T) {
 	openTerminal(t, cluster).do("SIDELOCK_SERVER="+server+" ./with-lock.sh patient 600 -- echo working", "working")
 }
 
+func TestWithLockScript_NoSidecar_FailsBeforeWaitEnds(t *testing.T) {
+	t.Parallel()
+	term := openTerminal(t, testcluster.Start(t, 1), "SIDELOCK_SERVER=http://127.0.0.1:1")
+	term.do("./with-lock.sh absent 3600 -- true 2>/dev/null; echo $?", "69")
+}
+
+// The sidecar receives the request only after a full TTL, and renews the lock from then on.
 func TestHoldScript_RequestDelayedByTTL_RunsCommand(t *testing.T) {
 	t.Parallel()
 	cluster := testcluster.Start(t, 1)
