@@ -408,8 +408,8 @@ class Hold {
     const session = this.#session;
     const request = this.#requests.at(-1);
     const isQueued = request?.queued && !request.granted;
-    const isUnanswered = !this.#wasQueued && !request?.granted && time - request?.sentAt > FAILOVER_TIMEOUT_MS;
-    if (isUnanswered) session.failOver(request.pipeline);
+    const silentFor = time - Math.max(request?.sentAt ?? time, session.progressAt);
+    if (!this.#wasQueued && !request?.granted && silentFor > FAILOVER_TIMEOUT_MS) session.failOver(request.pipeline);
     const isBacklogged = request && request.sentAt === undefined && session.progressAt >= previousTickAt;
     const isThrottled = this.#throttled && time < this.#waitDeadline;
     if (isQueued) this.#stalledFor = request.pipeline.silence;

@@ -214,7 +214,7 @@ class Hold(HoldStatus):
 
     def _handle_progress(self, request: Request, message: Message) -> None:
         """Handles a grant or a position in the queue."""
-        self.manager.outage_seen_at = -math.inf
+        self.manager.record_progress()
         self._problem, self._failures = None, 0
         token = message.get("token", 0)
         if self.phase is Phase.HELD and token != self.token:
@@ -265,7 +265,7 @@ class Hold(HoldStatus):
             self._retry_later(problem)
         else:
             if status in (409, 423):
-                self.manager.outage_seen_at = -math.inf
+                self.manager.record_progress()
             self.reject(problem)
 
     def _start_over(self, delay: float) -> None:
@@ -313,7 +313,7 @@ class Hold(HoldStatus):
         self._release_request = None
         status, reason = message["status"], message.get("reason") or "expired"
         if status < 300:
-            self.manager.outage_seen_at = -math.inf
+            self.manager.record_progress()
             if self._requests and self._requests[-1].granted and self._requests[-1].pipeline is request.pipeline:
                 request.pipeline.forget(self._requests.pop())  # the release has closed it
             self._finish(self._late_loss)
@@ -389,7 +389,7 @@ class Hold(HoldStatus):
         responsive = manager.active is not None and manager.active.silence < 1
         queued = request is not None and request.queued and not request.granted
         if not self._was_queued and request and request.pipeline is manager.active and not request.granted:
-            if 0 < request.sent_at < at - _FAILOVER_TIMEOUT:
+            if request.sent_at and max(request.sent_at, manager.progress_at) < at - _FAILOVER_TIMEOUT:
                 manager.fail_over()
         throttled = self._problem is not None and self._problem["status"] == 429
         if (self._was_queued or responsive and throttled) and at < self._wait_until:

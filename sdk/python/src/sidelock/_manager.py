@@ -56,6 +56,7 @@ class Manager:
         self.active: Pipeline | None = None  # carries all new requests
         self.connect_error = ""  # why the latest pipeline has failed, if none has responded since
         self.outage_seen_at = -math.inf
+        self.progress_at = -math.inf  # when the cluster last responded to a request
         self.closing = False
         self.failure: UnavailableError | None = None  # set if the I/O thread has failed
         self.stopped: Latch[None] = Latch()
@@ -290,6 +291,9 @@ class Manager:
         if validity_on_waking > 0:  # the sidecar and the work share what is left of the grace period
             return min(timeout, validity - validity_on_waking / 2)
         return timeout
+
+    def record_progress(self) -> None:
+        self.outage_seen_at, self.progress_at = -math.inf, now()
 
     def in_outage(self, at: float) -> bool:
         return at - self.outage_seen_at < _OUTAGE_MEMORY

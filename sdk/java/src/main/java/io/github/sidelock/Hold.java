@@ -351,7 +351,8 @@ final class Hold {
         } else {
             stalledTime = progressed && request != null && !request.sent ? 0 : stalledTime + waitedTime;
         }
-        if (!wasQueued && !acknowledged && request != null && request.sent && now - request.sentAt > FAILOVER_TIMEOUT) {
+        if (!wasQueued && !acknowledged && request != null && request.sent
+                && now - Math.max(request.sentAt, manager.progressAt()) > FAILOVER_TIMEOUT) {
             manager.failOver(request.pipeline());
         }
         // A waiter that has been queued waits through an outage, for as long as it would wait for the lock.
