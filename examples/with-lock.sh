@@ -100,6 +100,12 @@ trap '' TSTP TTIN TTOU # a suspended script could not stop its command
 read_clock
 wait_until=$((now + wait * 1000))
 request -m $((wait + 10)) "${form[@]}"
+# The lease expires in the queue if the sidecar is cut off from its cluster for long.
+while [[ $code = 410 && $(field .reason) = expired ]] && ((now < wait_until)); do
+  expired=$lease lease=$(</proc/sys/kernel/random/uuid)
+  secrets=${secrets/$expired/$lease}
+  request -m $((wait + 10)) "${form[@]}"
+done
 wait_until=''
 if [ "$code" = 201 ] || [ "$code" = 200 ]; then
   request -m 5 -X PUT # renew to find out how long the lease is valid after the wait

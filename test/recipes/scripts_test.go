@@ -80,6 +80,24 @@ func TestWithLockScript_LongOutage_RetriesUntilWaitEnds(t *testing.T) {
 	openTerminal(t, cluster).do("SIDELOCK_SERVER="+server+" ./with-lock.sh patient 600 -- echo working", "working")
 }
 
+func TestWithLockScript_LeaseExpiresInQueue_QueuesAgainWithNewID(t *testing.T) {
+	t.Parallel()
+	cluster := testcluster.Start(t, 1)
+	var expired atomic.Pointer[string]
+	server := startProxy(t, cluster.Nodes[0], func(w http.ResponseWriter, r *http.Request) bool {
+		body, _ := io.ReadAll(r.Body)
+		r.Body = io.NopCloser(bytes.NewReader(body))
+		form, _ := url.ParseQuery(string(body))
+		expired.CompareAndSwap(nil, new(form.Get("lease")))
+		if form.Get("lease") != *expired.Load() {
+			return false
+		}
+		http.Error(w, `{"code": "lease_ended", "reason": "expired"}`, http.StatusGone)
+		return true
+	})
+	openTerminal(t, cluster).do("SIDELOCK_SERVER="+server+" ./with-lock.sh patient 600 -- echo working", "working")
+}
+
 func TestWithLockScript_NoSidecar_FailsBeforeWaitEnds(t *testing.T) {
 	t.Parallel()
 	term := openTerminal(t, testcluster.Start(t, 1), "SIDELOCK_SERVER=http://127.0.0.1:1")
