@@ -124,10 +124,38 @@ func (n *Node) EventUpstreams() []string {
 	return append(preferred, others...)
 }
 
-// DialEvents connects to the event server of a member. See [Node.ProxyEventListener].
+// DialEvents connects to the event server of a member. See [Node.ProxyEventListener]. Dialing and reading fail once this
+// node has been out of contact with the Raft leader for [MaxEventStaleness].
 func (n *Node) DialEvents(ctx context.Context, member string) (net.Conn, error) {
+	if n.isCutOff() {
+		return nil, errCutOff
+	}
 	conn, _, err := n.peerPort.Dial(ctx, peer.KindEvents, member)
-	return conn, err
+	if err != nil {
+		return nil, err
+	}
+	return upstreamConn{conn, n}, nil
+}
+
+var errCutOff = errors.New("this node is cut off from the Raft leader")
+
+func (n *Node) isCutOff() bool {
+	respondedAt, _ := n.peers.LastPong()
+	return time.Since(respondedAt) > MaxEventStaleness && n.forwarder.IsLeaderless()
+}
+
+// upstreamConn carries the event stream of a member. Receiving data does not prove that it works: if only this node's
+// outbound packets are lost, the member's next keepalive still arrives, and would restart the stream's idle timeout.
+type upstreamConn struct {
+	net.Conn
+	node *Node
+}
+
+func (c upstreamConn) Read(p []byte) (int, error) {
+	if c.node.isCutOff() {
+		return 0, errCutOff
+	}
+	return c.Conn.Read(p)
 }
 
 // ProxyEventListener returns a listener for the connections that proxies open with DialEvents. The connections arrive

@@ -349,3 +349,24 @@ func TestProxyEvents_ProxyBecomesMember_AlwaysHasSource(t *testing.T) {
 		})
 	})
 }
+
+func TestDialEvents_ProxyCutOff_FailsWithoutWaiting(t *testing.T) {
+	runClusterWithProxies(t, func(tc *testCluster, proxy, _ *testHost) {
+		n := proxy.runningNode()
+		member := n.EventUpstreams()[0]
+		conn, err := n.DialEvents(timeoutCtx(time.Second), member)
+		if err != nil {
+			tc.t.Fatal(err)
+		}
+		defer conn.Close()
+		tc.isolate(proxy)
+		tc.sleep(MaxEventStaleness + time.Second)
+		_ = conn.SetDeadline(time.Now().Add(time.Second))
+		if _, err := conn.Read(make([]byte, 1)); !errors.Is(err, errCutOff) {
+			tc.t.Errorf("Read returned %v, want %v", err, errCutOff)
+		}
+		if _, err := n.DialEvents(timeoutCtx(time.Second), member); !errors.Is(err, errCutOff) {
+			tc.t.Errorf("DialEvents returned %v, want %v", err, errCutOff)
+		}
+	})
+}
