@@ -51,7 +51,7 @@ linters:
             - github.com/sidelock/sidelock/cli$
             - github.com/spf13/cobra/doc$
         cli:
-          files: ["${config-path}/cli/**", "!${config-path}/cli/candidate/*.go", "!${config-path}/cli/internal/**"]
+          files: ["${config-path}/cli/**", "!${config-path}/cli/internal/**"]
           allow:
             - $gostd
             - github.com/sidelock/sidelock/api$
@@ -60,7 +60,6 @@ linters:
             - github.com/sidelock/sidelock/cli/
             - github.com/sidelock/sidelock/client$
             - github.com/sidelock/sidelock/client/
-            - github.com/sidelock/sidelock/httpapi$
             - github.com/sidelock/sidelock/httpapi/
             - github.com/sidelock/sidelock/internal/
             - github.com/sidelock/sidelock/lease$
@@ -77,12 +76,6 @@ linters:
         cli/internal:
           files: ["${config-path}/cli/internal/**"]
           allow: [$gostd, golang.org/x/sys/]
-        cli/candidate:
-          files: ["${config-path}/cli/candidate/*.go"]
-          allow:
-            - $gostd
-            - github.com/sidelock/sidelock/api$
-            - github.com/sidelock/sidelock/client$
         server:
           files: ["${config-path}/server/*.go"]
           allow:

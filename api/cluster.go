@@ -70,6 +70,13 @@ type Limits struct {
 	MinTTL      Milliseconds `json:"min_ttl_ms"`    // applies to new leases
 }
 
+// LeaveResponse is the response of a node that has started to leave its cluster.
+type LeaveResponse struct {
+	State string `json:"state"` // always "leaving"
+	Name  string `json:"name"`
+	ID    string `json:"id"`
+}
+
 // RemoveMemberResponse is the response to removing a member. It describes the member as it was before the removal.
 type RemoveMemberResponse struct {
 	State string `json:"state"` // always "removed"

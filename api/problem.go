@@ -56,6 +56,7 @@ const (
 	CodeNotHolder            = "not_holder"
 	CodeTokenRequired        = "token_required"
 	CodeNotAMember           = "not_a_member"
+	CodeNotEphemeral         = "not_ephemeral"
 	CodeLastVoter            = "last_voter"
 	CodeClusterMismatch      = "cluster_mismatch"
 	CodeNoSuccessor          = "no_successor"
@@ -115,5 +116,5 @@ type LivenessResponse struct {
 
 // ReadinessResponse is the response to /readyz.
 type ReadinessResponse struct {
-	Ready bool `json:"ready"` // always true
+	Ready bool `json:"ready"` // false if the check passes only because of fail_open
 }

@@ -175,6 +175,7 @@ func addCommands(root *cobra.Command, inv *invocation) {
 	add(&doctorCommand{}, "doctor", "Diagnose why a sidecar cannot start or join", doctorHelp)
 	add(&membersCommand{}, "members", "List cluster members with their IDs and roles", "")
 	add(&removeCommand{}, "remove MEMBER", "Remove a permanently lost member from the cluster", removeHelp)
+	add(&leaveCommand{}, "leave", "Make an ephemeral node give up its vote", leaveHelp)
 	add(&limitsCommand{}, "limits", "Show or change the cluster's limits", limitsHelp)
 	add(&backupCommand{}, "backup [FILE]", "Save the values and rounds to a file", backupHelp)
 	add(&restoreCommand{}, "restore [FILE]", "Merge a backup into the cluster", restoreHelp)
@@ -184,7 +185,6 @@ func addCommands(root *cobra.Command, inv *invocation) {
 	root.AddCommand(jobs)
 	add(&transferElectionLeaderCommand{}, "transfer-leader NAME",
 		"Transfer an election's leadership to a standby", transferLeaderHelp)
-	add(&electorCommand{}, "kubernetes-elector", "Replace the retired Kubernetes leader-elector sidecar", electorHelp)
 	groupNewCommands(root, "Beta commands (may change in a minor release)")
 
 	add(&versionCommand{}, "version", "Print the version, commit, and Go and raft versions", "")

@@ -257,28 +257,34 @@ func (a *adminFlags) adminClient(ctx context.Context, inv *invocation) (*admin.A
 // checkSameCluster returns an error unless target belongs to the cluster that --server names. Without an API key, target
 // is an admin socket on this machine. During a migration, that socket may well belong to the old cluster.
 func (a *adminFlags) checkSameCluster(ctx context.Context, inv *invocation, target *admin.Admin) error {
+	wanted, actual, err := a.describeServerAndTarget(ctx, inv, target)
+	if err == nil && orZero(wanted.ID) != orZero(actual.ID) {
+		return fmt.Errorf("the admin socket %s belongs to a different cluster than %s; run the command on that "+
+			"sidecar's machine, or use an API key with admin permission", inv.serverURL, a.serverURL())
+	}
+	return err
+}
+
+// describeServerAndTarget returns the cluster as --server and target see it. Both results are empty if there is nothing
+// to compare, because target is that server or the user has not named one.
+func (a *adminFlags) describeServerAndTarget(ctx context.Context, inv *invocation, target *admin.Admin) (
+	wanted, actual *api.Cluster, err error) {
 	targetURL := inv.serverURL
 	if targetURL == a.serverURL() || !inv.isFlagSet("server") ||
 		inv.isFlagOnCommandLine("data-dir") && !inv.isFlagOnCommandLine("server") {
-		return nil
+		return new(api.Cluster), new(api.Cluster), nil
 	}
-	actual, err := inv.getCluster(ctx, target)
-	if err != nil {
-		return err
+	if actual, err = inv.getCluster(ctx, target); err != nil {
+		return nil, nil, err
 	}
 	server, err := a.newOneShotClient(inv)
 	if err != nil {
-		return err
+		return nil, nil, err
 	}
-	wanted, err := inv.getCluster(ctx, server)
-	if err != nil {
-		return fmt.Errorf("failed to identify the cluster of --server (to use only the admin socket, pass --data-dir "+
-			"without --server): %w", err)
-	}
-	if orZero(wanted.ID) != orZero(actual.ID) {
-		return fmt.Errorf("the admin socket %s belongs to a different cluster than %s; run the command on that "+
-			"sidecar's machine, or use an API key with admin permission", targetURL, a.serverURL())
+	if wanted, err = inv.getCluster(ctx, server); err != nil {
+		return nil, nil, fmt.Errorf("failed to identify the cluster of --server (to use only the admin socket, pass "+
+			"--data-dir without --server): %w", err)
 	}
 	inv.serverURL = targetURL
-	return nil
+	return wanted, actual, nil
 }

@@ -174,8 +174,8 @@ func rejectUnknownCommand(parent *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
 	}
-	if slices.Contains([]string{"leave", "stop"}, args[0]) {
-		return fmt.Errorf("unknown command %s: to stop a sidecar, send it SIGTERM", args[0])
+	if args[0] == "stop" {
+		return errors.New("unknown command stop: to stop a sidecar, send it SIGTERM")
 	}
 	if args[0] == "lock" && !parent.HasParent() { // the name that etcdctl and consul use
 		return errors.New("unknown command lock: to hold a lock while a command runs, use `sidelock run NAME -- CMD`")

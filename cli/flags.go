@@ -18,8 +18,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// addFlags adds a flag to cmd for each struct field that has a "flag" tag. The tag's value is the flag's name,
-// followed by any aliases. The other tags are:
+// addFlags adds a flag to cmd for each struct field that has a "flag" tag. The tag's value is the flag's name.
+// The other tags are:
 //
 //	help         the flag's description in --help
 //	placeholder  the name of the value in --help
@@ -33,7 +33,7 @@ import (
 func addFlags(cmd *cobra.Command, fields reflect.Value) {
 	cmd.Flags().SortFlags = false // keep the order of the fields
 	for _, field := range reflect.VisibleFields(fields.Type()) {
-		names, ok := field.Tag.Lookup("flag")
+		name, ok := field.Tag.Lookup("flag")
 		if !ok {
 			continue
 		}
@@ -46,32 +46,30 @@ func addFlags(cmd *cobra.Command, fields reflect.Value) {
 		enum := v.Get("enum")
 		if defaultValue != "" {
 			if err := v.Set(defaultValue); err != nil {
-				panic(fmt.Sprintf("default of --%s: %v", names, err))
+				panic(fmt.Sprintf("default of --%s: %v", name, err))
 			}
 			v.defaultCleared = false
 		}
-		for name := range strings.SplitSeq(names, ",") {
-			f := &pflag.Flag{
-				Name:     name,
-				Usage:    v.Get("help"),
-				Value:    v,
-				DefValue: defaultValue,
-				Hidden:   v.hasTag("hidden"),
-			}
-			if isSettableFromEnv(f) {
-				f.Usage += " ($" + envName(name) + ")"
-			}
-			if v.Type() == "bool" {
-				f.NoOptDefVal = "true"
-			}
-			cmd.Flags().AddFlag(f)
-			if v.hasTag("required") {
-				_ = cmd.MarkFlagRequired(name) // fails only if there is no such flag
-			}
-			if enum != "" {
-				values := cobra.FixedCompletions(strings.Split(enum, ","), cobra.ShellCompDirectiveNoFileComp)
-				_ = cmd.RegisterFlagCompletionFunc(name, values) // likewise
-			}
+		f := &pflag.Flag{
+			Name:     name,
+			Usage:    v.Get("help"),
+			Value:    v,
+			DefValue: defaultValue,
+			Hidden:   v.hasTag("hidden"),
+		}
+		if isSettableFromEnv(f) {
+			f.Usage += " ($" + envName(name) + ")"
+		}
+		if v.Type() == "bool" {
+			f.NoOptDefVal = "true"
+		}
+		cmd.Flags().AddFlag(f)
+		if v.hasTag("required") {
+			_ = cmd.MarkFlagRequired(name) // fails only if there is no such flag
+		}
+		if enum != "" {
+			values := cobra.FixedCompletions(strings.Split(enum, ","), cobra.ShellCompDirectiveNoFileComp)
+			_ = cmd.RegisterFlagCompletionFunc(name, values) // likewise
 		}
 	}
 }

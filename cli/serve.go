@@ -311,6 +311,7 @@ func (s *serveCommand) validateBootstrapFlags(inv *invocation, peer netip.AddrPo
 				"`sidelock serve --help`; if this is intended, pass --bootstrap-expect 1")
 	}
 	switch {
+	case s.IsProxy() && hasJoin: // a proxy never bootstraps a cluster
 	case hasJoin && !hasExpect:
 		return inv.flagError("bootstrap-expect", "is missing: --join needs the number of nodes required to bootstrap the cluster")
 	case s.IsProxy() && !hasJoin:

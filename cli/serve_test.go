@@ -164,6 +164,11 @@ func TestServe_SeveralMistakes_AreReportedTogether(t *testing.T) {
 		"warning: environment variable SIDELOCK_VOTER is not known and was ignored")
 }
 
+func TestServe_Proxy_NeedsNoBootstrapExpect(t *testing.T) {
+	mustServe(t, []string{"KUBERNETES_SERVICE_HOST=10.96.0.1"}, "--role", "proxy", "--join", "127.0.0.1:1")
+	mustRejectServe(t, nil, []string{"--role", "proxy"}, []string{"--join: is missing"})
+}
+
 func TestServe_ExplicitSingleNode_IsAllowed(t *testing.T) {
 	for _, env := range [][]string{{"KUBERNETES_SERVICE_HOST=10.96.0.1"}, {"NOMAD_ALLOC_ID=1"}, nil} {
 		got := mustServe(t, env, "--bootstrap-expect", "1", "--peer-addr", "10.0.0.1:5626", "--peer-insecure")

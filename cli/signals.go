@@ -25,7 +25,7 @@ func notifySignals(signals ...os.Signal) (<-chan os.Signal, func()) {
 }
 
 // serverCommands lists the commands for which SIGINT is a normal way to shut down.
-var serverCommands = []string{"sidelock serve", "sidelock dev", "sidelock kubernetes-elector"}
+var serverCommands = []string{"sidelock serve", "sidelock dev"}
 
 // raiseIfInterrupted ends the process with SIGINT if a client command has been interrupted, and otherwise returns code.
 // Bash stops a script on Ctrl-C only if the current command dies of the signal. To Bash, any exit code, even 130, means

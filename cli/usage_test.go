@@ -33,7 +33,7 @@ func TestUsage_Mistake_FailsBeforeAnyRequest(t *testing.T) {
 		{"strange flag", nil, []string{"locks", "--bogus"}, "unknown flag: --bogus; usage: sidelock locks [flags]; see --help"},
 		{"unknown command", nil, []string{"bogus"}, "unknown command bogus; see `sidelock --help`"},
 		{"misspelt command", nil, []string{"statuss"}, `unknown command statuss, did you mean "status"?`},
-		{"command to stop", nil, []string{"leave"}, "unknown command leave: to stop a sidecar, send it SIGTERM"},
+		{"command to stop", nil, []string{"stop"}, "unknown command stop: to stop a sidecar, send it SIGTERM"},
 		{"command of etcdctl and consul", nil, []string{"lock", "a", "--", "true"}, "use `sidelock run NAME -- CMD`"},
 		{"no lock", nil, []string{"run", "--", "true"}, "NAME is missing; usage: sidelock run NAME… [flags] -- CMD…"},
 		{"bad lock", nil, []string{"run", "a\x1bb", "--", "true"}, `"a\x1bb" is not a valid name`},

@@ -16,7 +16,7 @@ func allCodes() []lease.Code {
 		api.CodeCertificateExpired, api.CodeStaleConnection,
 		api.CodeCrossOrigin, api.CodeNotFound, api.CodeMethodNotAllowed, api.CodeBodyTooLarge, api.CodeUnsupportedMediaType, api.CodeTooManyRequests,
 		api.CodeNotLeader, api.CodeInternal, api.CodeNoValue, api.CodeNoSuchMember, api.CodeNotAMember, api.CodeLastVoter,
-		api.CodeWouldLoseQuorum,
+		api.CodeNotEphemeral, api.CodeWouldLoseQuorum,
 	}
 	ofLease := slices.DeleteFunc(CodesIn(LeaseCodes), func(c lease.Code) bool { // package locks handles these itself
 		return c == lease.UnknownSession || c == lease.StaleCommand || c == lease.NotBootstrapped
@@ -30,7 +30,7 @@ func TestErrorCodes_HaveDocumentedStatus(t *testing.T) {
 		403: {api.CodeForbidden, api.CodeHostNotAllowed, api.CodeCrossOrigin},
 		404: {api.CodeNotFound, api.CodeNoSuchMember, api.CodeNoValue},
 		405: {api.CodeMethodNotAllowed},
-		409: {lease.RoundDone, lease.RoundFailed, lease.NotHolder, lease.TokenRequired, lease.NoSuccessor, lease.ClusterMismatch, api.CodeNotAMember, api.CodeLastVoter, api.CodeWouldLoseQuorum},
+		409: {lease.RoundDone, lease.RoundFailed, lease.NotHolder, lease.TokenRequired, lease.NoSuccessor, lease.ClusterMismatch, api.CodeNotAMember, api.CodeLastVoter, api.CodeNotEphemeral, api.CodeWouldLoseQuorum},
 		410: {lease.LeaseEnded},
 		412: {lease.StaleToken, lease.VersionMismatch},
 		413: {api.CodeBodyTooLarge},

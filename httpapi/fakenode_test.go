@@ -24,6 +24,8 @@ import (
 
 // fakeNode responds as the test configures it to. By default it grants every request.
 type fakeNode struct {
+	failsOpen, nameConflict, persistent bool
+
 	resumed atomic.Int32 // number of commands that resumed holds
 
 	do           func(context.Context, lease.Command) (locks.TimedResult, error)
@@ -223,6 +225,12 @@ func (n *fakeNode) Status() raftnode.Status { return n.status }
 func (n *fakeNode) BriefStatus() raftnode.Status { return n.status }
 
 func (n *fakeNode) AppliedIndex() uint64 { return n.status.AppliedIndex }
+
+func (n *fakeNode) CanFailOpen() bool { return n.failsOpen }
+
+func (n *fakeNode) HasClusterNameConflict() bool { return n.nameConflict }
+
+func (n *fakeNode) StartLeaving() bool { return !n.persistent }
 
 func (n *fakeNode) Draining() bool { return n.status.Draining }
 

@@ -125,3 +125,18 @@ func TestRemoveMember_PrefixScopedKey_IsForbidden(t *testing.T) {
 		t.Errorf("removal with an unrestricted admin key: got status %d, want 200", resp.StatusCode)
 	}
 }
+
+func TestLeave_RequiresClusterAdminAndEphemeralNode(t *testing.T) {
+	const teamAdmin = "team-admin-0f1e2d3c4b5a69788796a5b4c3d2"
+	ring := newKeyring(t, apitest.AuthFile+"  - {name: team-admin, key: "+teamAdmin+", verbs: [admin], prefixes: [team-a]}\n")
+	node := newFakeNode()
+	leave := func() *http.Request { return formRequest("POST", "/v1/cluster/leave", "") }
+	wantRejection(t, doRequest(t, httpapi.New(httpapi.Config{Node: node}).Handler(), leave()), 403, "forbidden")
+	api := httpapi.New(httpapi.Config{Node: node, Keys: ring})
+	wantRejection(t, doRequest(t, api.Handler(), withKey(leave(), teamAdmin)), 403, "forbidden")
+	if resp := doRequest(t, api.AdminHandler(), leave()); resp.StatusCode != 200 {
+		t.Errorf("on the admin socket: %d %s", resp.StatusCode, bodyOf(t, resp))
+	}
+	node.persistent = true
+	wantRejection(t, doRequest(t, api.AdminHandler(), leave()), 409, "not_ephemeral")
+}

@@ -27,6 +27,8 @@ type Node interface {
 	VerifyQuorum(ctx context.Context) error // applies its own timeout
 
 	// These methods use only local state.
+	CanFailOpen() bool
+	HasClusterNameConflict() bool
 	IsReplicaLagging() bool
 	ReadBudget() *budget.Budget
 	AppliedIndex() uint64

@@ -13,36 +13,14 @@ import (
 	"github.com/sidelock/sidelock/raftnode"
 )
 
-func TestDraining_RejectsOnlyNewWork(t *testing.T) {
+func TestDraining_ServesNewWork(t *testing.T) {
 	node := newFakeNode()
 	node.status.Draining = true
 	h := httpapi.New(httpapi.Config{Node: node}).Handler()
-	lease := "lease=" + clientLeaseID // the node decides whether this lease already has a claim
-	for _, tc := range []struct {
-		method, target, body string
-		rejected             bool
-	}{
-		{"POST", "/v1/locks/a", "", true}, {"POST", "/v1/locks/a", "wait=5s", true}, {"POST", "/v1/locks/a", lease, false},
-		{"POST", "/v1/elections/a", "", true}, {"POST", "/v1/leases", "", true},
-		{"PUT", "/v1/locks/a", lease, false}, {"DELETE", "/v1/locks/a", lease, false}, {"GET", "/v1/locks/a", "", false}, {"GET", "/v1/locks", "", false},
-		{"PUT", "/v1/elections/a", lease, false}, {"DELETE", "/v1/elections/a", lease, false}, {"PUT", "/v1/leases/" + clientLeaseID, "", false},
-		{"DELETE", "/v1/leases/" + clientLeaseID, "", false}, {"GET", "/v1/cluster", "", false}, {"GET", "/livez", "", false},
-	} {
-		before := node.proposed()
-		resp := doRequest(t, h, formRequest(tc.method, tc.target, tc.body))
-		if !tc.rejected {
-			if resp.StatusCode/100 != 2 {
-				t.Errorf("%s %s: %d", tc.method, tc.target, resp.StatusCode)
-			}
-			continue
+	for _, target := range []string{"/v1/locks/a", "/v1/elections/a", "/v1/leases"} {
+		if resp := doRequest(t, h, formRequest("POST", target, "")); resp.StatusCode/100 != 2 {
+			t.Errorf("POST %s: %d", target, resp.StatusCode)
 		}
-		if d := decodeProblem(t, resp); resp.StatusCode != 503 || d.Code != "draining" || node.proposed() != before {
-			t.Errorf("%s %s: %d %+v", tc.method, tc.target, resp.StatusCode, d)
-		}
-	}
-	node.status.Draining = false
-	if resp := doRequest(t, h, formRequest("POST", "/v1/locks/a", "")); resp.StatusCode != 201 {
-		t.Errorf("after draining: %d", resp.StatusCode)
 	}
 }
 
@@ -52,6 +30,7 @@ func TestReadyz_QuorumLost_FailsOnlyWithQuorumParam(t *testing.T) {
 }
 
 func readiness(t *testing.T) {
+	outage := func(n *fakeNode) { n.status.Ready, n.failsOpen = false, true }
 	noQuorum := func(context.Context) error {
 		return &raftnode.Error{Code: raftnode.CodeNoLeader, Detail: "no Raft leader"}
 	}
@@ -71,6 +50,13 @@ func readiness(t *testing.T) {
 		"unstable, default":       {func(n *fakeNode) { n.status.RolloutBlocker = "n2 was lost" }, "/readyz", 200, ""},
 		"unstable, stable=1":      {func(n *fakeNode) { n.status.RolloutBlocker = "n2 was lost" }, "/readyz?stable=1", 503, "not_ready"},
 		"stable":                  {func(*fakeNode) {}, "/readyz?stable=1", 200, ""},
+		"outage":                  {outage, "/readyz?stable=1", 503, "not_ready"},
+		"outage, fail_open":       {outage, "/readyz?stable=1&fail_open=1", 200, ""},
+		"no outage, fail_open":    {func(n *fakeNode) { n.status.Ready = false }, "/readyz?fail_open=1", 503, "not_ready"},
+		"lagging, fail_open":      {func(n *fakeNode) { n.failsOpen, n.status.RolloutBlocker = true, "n1 lags" }, "/readyz?stable=1&fail_open=1", 503, "not_ready"},
+		"renamed":                 {func(n *fakeNode) { n.nameConflict = true }, "/readyz", 200, ""},
+		"renamed, fail_open":      {func(n *fakeNode) { n.nameConflict = true }, "/readyz?fail_open=1", 503, "not_ready"},
+		"draining, fail_open":     {func(n *fakeNode) { outage(n); n.status.Draining = true }, "/readyz?fail_open=1", 503, "draining"},
 		"draining, though joined": {func(n *fakeNode) { n.status.Draining = true }, "/readyz", 503, "draining"},
 	} {
 		node := newFakeNode()

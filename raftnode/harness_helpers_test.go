@@ -442,7 +442,7 @@ func (p *podDNS) set(name string, present bool) {
 	_ = os.Rename(tmp, p.path)
 }
 
-// configure applies the settings of deploy/kubernetes/deployment.
+// configure applies the settings of deploy/kubernetes/sidecar.yaml.
 func (p *podDNS) configure(c *Config) {
 	c.BootstrapExpect, c.MaxVoters, c.NonVoters, c.Ephemeral = 3, 3, 2, true
 	c.JoinAddrs = []string{"file:" + p.path}

@@ -198,15 +198,13 @@ func TestHold_ClosedBySidecar_IsNotReleased(t *testing.T) {
 	})
 }
 
-// A hold's stream closes while its sidecar drains, for example because the client's API key was replaced. The sidecar
-// lets only that hold resume.
+// A hold's stream closes while its sidecar drains, for example because the client's API key was replaced.
 func TestHold_DrainingSidecar_IsResumed(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
 		for i, h := range tc.hosts {
 			name := fmt.Sprintf("l%d", i)
-			c, newcomer := lockCommand(name, "holder"+name, 10*time.Second, 1), lockCommand(name, "stranger"+name, time.Minute,
-				1)
-			c.SpecifiedFields, newcomer.SpecifiedFields = lease.FieldLease, lease.FieldLease
+			c := lockCommand(name, "holder"+name, 10*time.Second, 1)
+			c.SpecifiedFields = lease.FieldLease
 			hold := tc.mustOpenHold(h, c, -1)
 			token := hold.State().Token
 			h.runningNode().Drain()
@@ -216,13 +214,6 @@ func TestHold_DrainingSidecar_IsResumed(t *testing.T) {
 			tc.sleep(time.Minute)
 			if now := resumed.State(); now.ClaimState != lease.ClaimHolding || now.Token != token {
 				t.Errorf("%s: resumed as %+v", h.name, now)
-			}
-			if _, _, err := h.runningNode().Hold(timeoutCtx(time.Second), newcomer, -1); errorCode(err) != CodeDraining {
-				t.Errorf("%s: a new hold: %v", h.name, err)
-			}
-			c.Name += "-another"
-			if _, err := h.runningNode().Acquire(timeoutCtx(time.Second), c, 0); errorCode(err) != CodeDraining {
-				t.Errorf("%s: a new acquire with the same lease: %v", h.name, err)
 			}
 			resumed.Close(disconnectWhileHolding)
 		}

@@ -200,9 +200,6 @@ func TestProxy_Drain_WaitsForClientLocks(t *testing.T) {
 			t.Errorf("%d are left", left)
 		}
 		n.Drain()
-		if _, err := n.Do(timeoutCtx(time.Second), lockCommand("n", "new", time.Hour, 1)); errorCode(err) != CodeDraining {
-			t.Errorf("a new acquire: %v", err)
-		}
 		done := make(chan int, 1)
 		go func() { done <- n.AwaitIdle(timeoutCtx(time.Minute)) }()
 		tc.leader().crash()

@@ -234,10 +234,7 @@ func TestWaiter_DrainingSidecar_IsStillGranted(t *testing.T) {
 		back := f.acquireAsync(context.Background(), lockCommand("l", "waiter", time.Minute, 2), time.Hour)
 		tc.awaitQueueLength("l", 1)
 		f.runningNode().Drain()
-		if _, err := f.runningNode().Acquire(timeoutCtx(time.Second), lockCommand("m", "late", time.Minute, 3),
-			0); errorCode(err) != CodeDraining {
-			t.Errorf("a new acquire at a draining sidecar: %v", err)
-		}
+		tc.mustAcquire(f, lockCommand("m", "late", time.Minute, 3))
 		tc.mustRelease(f, "l", "holder")
 		tc.wantGrant(back, time.Second, "who waited before")
 	})
@@ -256,6 +253,36 @@ func TestWaiter_PartitionWhileQueued_OutcomeIsUnknown(t *testing.T) {
 		if a := <-back; errorCode(a.err) != CodeOutcomeUnknown {
 			t.Errorf("got %+v, %v; want OutcomeUnknown", a.out, a.err)
 		}
+	})
+}
+
+func TestWaiter_SidecarStops_ChosenLeaseKeepsPositionUntilItExpires(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		l, f := tc.leader(), tc.follower()
+		tc.mustAcquire(l, lockCommand("l", "holder", time.Hour, 1))
+		wait := func(h *testHost, who string, attempt uint64) <-chan acquireResult {
+			c := lockCommand("l", who, time.Hour, attempt)
+			c.SpecifiedFields = lease.FieldLease
+			defer tc.sleep(time.Second)
+			return h.acquireAsync(context.Background(), c, time.Hour)
+		}
+		interrupted := []<-chan acquireResult{wait(f, "absent", 1), wait(f, "older", 1)}
+		newer := wait(l, "newer", 1)
+		f.runningNode().CancelWaits()
+		for _, results := range interrupted {
+			if got := <-results; errorCode(got.err) != CodeOutcomeUnknown {
+				t.Errorf("got %v, want OutcomeUnknown", got.err)
+			}
+		}
+		if got := <-wait(f, "late", 1); errorCode(got.err) != CodeDraining {
+			t.Errorf("an acquire after the drain: got %v, want Draining", got.err)
+		}
+		older := wait(l, "older", 2)
+		tc.sleep(lease.WaiterTTL)
+		tc.mustRelease(l, "l", "holder")
+		tc.wantGrant(older, time.Second, "the waiter that retried")
+		tc.mustRelease(l, "l", "older")
+		tc.wantGrant(newer, time.Second, "the next waiter")
 	})
 }
 

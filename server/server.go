@@ -120,6 +120,7 @@ func Serve(ctx context.Context, cfg config.Serve, log *slog.Logger) error {
 	if err := errors.Join(err, fatalCause(ctx)); err != nil {
 		return errors.Join(err, shutdown(node, f.servers))
 	}
+	node.StartLeaving() // before the drain, which the process may not survive
 	drain(node, drainTimeout(len(node.Status().Members), cfg), log)
 	if cfg.Ephemeral {
 		leaveCluster(node, log)

@@ -53,7 +53,7 @@ func fatalCause(ctx context.Context) error {
 	return nil
 }
 
-// drain gives clients time to release their locks before the node shuts down. It rejects new acquires and waits until
+// drain gives clients time to release their locks before the node shuts down. The node keeps serving until
 // no client holds anything through this node, or until the timeout expires. It does not release locks itself: a lock
 // that is still held afterward expires after its TTL.
 //
@@ -61,6 +61,9 @@ func fatalCause(ctx context.Context) error {
 // then neither renew nor release their locks, so there is no point in waiting.
 func drain(node *raftnode.Node, timeout time.Duration, log *slog.Logger) {
 	node.Drain()
+	if timeout == 0 {
+		return
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	notice := time.AfterFunc(drainLogDelay, func() {
@@ -105,9 +108,8 @@ func sinceQuorumContact(members []raftnode.Member) time.Duration {
 	return ages[len(ages)/2]
 }
 
-// drainTimeout returns how long to drain. A single-node cluster does not drain unless --drain-timeout is set. Draining
-// would only prolong the outage, because no other node can accept new acquires, and held locks survive a restart
-// anyway.
+// drainTimeout returns how long to drain. A single-node cluster does not drain unless --drain-timeout is set. Its
+// clients have no other node to move to, and held locks survive a restart anyway.
 func drainTimeout(members int, cfg config.Serve) time.Duration {
 	if members == 1 && !cfg.DrainSingleNode {
 		return 0

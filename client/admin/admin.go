@@ -241,6 +241,13 @@ func (a *Admin) RemoveMember(ctx context.Context, id string) (*api.RemoveMemberR
 	return removed, err
 }
 
+// Leave makes the node that receives the request give up its membership, because it is about to stop. It returns
+// without waiting for that, and the node keeps serving. It is idempotent, and requires administrator access. Unless the
+// node runs with --ephemeral, it fails with a [client.Error] whose code is not_ephemeral.
+func (a *Admin) Leave(ctx context.Context) (*api.LeaveResponse, error) {
+	return doRequest[api.LeaveResponse](ctx, a, http.MethodPost, "/v1/cluster/leave", nil)
+}
+
 // Condition is a precondition for writing a value. The zero value makes the write unconditional. A lock's holder
 // should call Save on its [client.Lock] instead.
 type Condition struct {

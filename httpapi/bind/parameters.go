@@ -66,6 +66,7 @@ var parameters = []Param{
 	boolParam("all"),
 	boolParam("quorum"),
 	boolParam("stable"),
+	boolParam("fail_open"),
 	intParam[uint64]("index", lease.InvalidRequest, 0, MaxSafeJSONInteger),
 
 	enumParam("kind", lease.InvalidRequest, map[string]lease.ResourceKind{"lock": lease.KindLock, "election": lease.KindElection},

@@ -155,6 +155,23 @@ func (s *Service) UpdateLimits(ctx context.Context, call *Call, in *UpdateLimits
 	return &current, nil
 }
 
+// Leave makes this node give up its membership because it is about to stop. It does not wait, and it fails unless the
+// node is ephemeral.
+func (s *Service) Leave(_ context.Context, call *Call, _ *struct{}) (*api.LeaveResponse, *apierr.Problem) {
+	if p := call.RequireAllNames("cluster membership"); p != nil {
+		return nil, p
+	}
+	if !s.Node.StartLeaving() {
+		return nil, &apierr.Problem{Code: api.CodeNotEphemeral}
+	}
+	self := s.Node.BriefStatus()
+	call.SetIndex(self.AppliedIndex)
+	if call.Audit != nil {
+		call.Audit.Info("member_leaving", "member", self.Name, "id", self.ID)
+	}
+	return &api.LeaveResponse{State: "leaving", Name: self.Name, ID: self.ID}, nil
+}
+
 // RemoveMemberRequest is the request of [Service.RemoveMember].
 type RemoveMemberRequest struct {
 	ID string `uri:"id"`

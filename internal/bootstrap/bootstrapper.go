@@ -95,6 +95,7 @@ type Bootstrapper struct {
 	lastAgreement addressAgreement         // as of the last round of probes
 	pacing        pacingState              // reset at the start of each round
 	waitReason    string                   // why there is no cluster yet
+	allFresh      bool                     // see FoundOnlyFreshNodes
 }
 
 // Result describes the cluster that Run bootstrapped or discovered.
@@ -190,6 +191,14 @@ func (b *Bootstrapper) WaitReason() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.waitReason
+}
+
+// FoundOnlyFreshNodes reports whether the last round of probes has shown that no cluster exists: discovery succeeded, and
+// every address responded as a node in PhaseFresh.
+func (b *Bootstrapper) FoundOnlyFreshNodes() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.allFresh
 }
 
 // MarkJoined records that this node is now a member of a cluster, so that its probe responses report the
@@ -352,6 +361,7 @@ func (b *Bootstrapper) decideNextAction(probes map[string]probeResult) (action, 
 		b.addrs.pinClusterAddresses(*s.clusterToJoin)
 	}
 	b.waitReason = s.waitReason
+	b.allFresh = obs.foundOnlyFreshNodes()
 	b.lastAgreement = s.agreement
 	return s, err
 }
@@ -477,6 +487,13 @@ func (b *Bootstrapper) probeRound(ctx context.Context) map[string]probeResult {
 type probeResult struct {
 	status Status
 	err    error
+}
+
+// hasNoResponse reports whether the probe failed without a sign that a node is running at the address.
+func (r probeResult) hasNoResponse() bool {
+	_, untrusted := errors.AsType[peer.CertificateError](r.err)
+	_, rejected := errors.AsType[*peer.HelloError](r.err)
+	return r.err != nil && r.status.ID == "" && !untrusted && !rejected && !errors.Is(r.err, ErrClusterNameMismatch)
 }
 
 // probeAll probes every address that this node knows of, except its own, and returns the results by address.

@@ -267,6 +267,17 @@ func (o *observations) probedAllAddresses() bool {
 	})
 }
 
+// foundOnlyFreshNodes implements [Bootstrapper.FoundOnlyFreshNodes]. Unlike a bootstrap, it does not ignore a node with
+// another cluster name, because the wrong name may be this node's.
+func (o *observations) foundOnlyFreshNodes() bool {
+	for _, p := range o.probes {
+		if p.err != nil || p.status.Phase != PhaseFresh {
+			return false
+		}
+	}
+	return o.probedAllAddresses() && o.self.AddressesIncompleteReason == ""
+}
+
 // joinOnlyWaitReason explains why a node that may only join an existing cluster is still waiting.
 func (o *observations) joinOnlyWaitReason() string {
 	reason := fmt.Sprintf(
@@ -298,6 +309,10 @@ func (o *observations) canAdoptPromise(p Promise) bool {
 	return len(p.NodeIDs) == o.self.ExpectedNodes && p.Voters == o.self.Voters && p.FeatureLevel <= o.self.FeatureLevel &&
 		!slices.ContainsFunc(p.NodeIDs, absent)
 }
+
+// deadMachineAdvice applies to an address that does not respond. Kubernetes keeps the pods of a dead machine in DNS.
+const deadMachineAdvice = ". If a machine has failed, first confirm that it is off, and then remove it from --join " +
+	"(on Kubernetes, force-delete its pods)"
 
 // noAgreementReason explains why this node cannot propose a member list yet. It returns "" if every known address
 // has responded, all nodes agree with this one, and there are enough of them.
@@ -332,7 +347,11 @@ func (o *observations) noAgreementReason() string {
 		if reason := UnreachableIPFamilyHint(reachable); reason != "" {
 			problems = slices.Insert(problems, 0, reason)
 		}
-		return "not all candidates agree: " + joinFirst(problems, "; ")
+		reason := "not all candidates agree: " + joinFirst(problems, "; ")
+		if slices.ContainsFunc(slices.Collect(maps.Values(o.probes)), probeResult.hasNoResponse) {
+			reason += deadMachineAdvice
+		}
+		return reason
 	}
 	if eligible < o.self.ExpectedNodes {
 		advice := "add the remaining nodes to --join"

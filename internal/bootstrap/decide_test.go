@@ -184,7 +184,7 @@ func TestWaitReason_UnreachableAddress_AppearsOnce(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		_, _ = f.Run(ctx)
-		if want := "not all candidates agree: b:1: unreachable (" + errNet.Error() + ")"; f.WaitReason() != want {
+		if want := "not all candidates agree: b:1: unreachable (" + errNet.Error() + ")" + deadMachineAdvice; f.WaitReason() != want {
 			t.Errorf("%s\nwant %s", f.WaitReason(), want)
 		}
 	})

@@ -24,6 +24,10 @@ type Report struct {
 	bootstrap.Status
 	Leader *RaftLeader `json:"leader,omitempty"` // nil if the node knows of no leader
 	Health Health      `json:"health"`
+	// ReachesLeader reports whether the node can forward requests to a Raft leader. Unlike Leader, a proxy sets it too.
+	ReachesLeader bool `json:"reaches_leader,omitempty"`
+	// PassedNameCheck reports whether the node's cluster served an application before any with another name appeared.
+	PassedNameCheck bool `json:"passed_name_check,omitempty"`
 }
 
 // Health is the cluster's health as seen by the probed node. It is the summary that `sidelock status` shows.

@@ -12,7 +12,7 @@ import (
 )
 
 // TestDrain_RaftLeader_ServesHoldersAndTransfersLeadership sends SIGTERM to the Raft leader while its clients hold
-// locks. They can still renew and release through it, new acquisitions are rejected, and the cluster stays available.
+// locks. They can still acquire, renew and release through it, and the cluster stays available.
 func TestDrain_RaftLeader_ServesHoldersAndTransfersLeadership(t *testing.T) {
 	parallel(t)
 	g := testcluster.Start(t, 3, "--drain-timeout", "1h", testcluster.StableLeaderFlag)
@@ -27,10 +27,10 @@ func TestDrain_RaftLeader_ServesHoldersAndTransfersLeadership(t *testing.T) {
 		}
 		return nil
 	})
-	leader.Post("/v1/locks/fresh", "ttl", "10s").Want(t, 503, "draining")
-	leader.Post("/v1/elections/fresh", "ttl", "10s").Want(t, 503, "draining")
-	leader.Post("/v1/leases", "ttl", "10s").Want(t, 503, "draining")
-	leader.Hold("/v1/locks/fresh").Want(t, 503, "draining")
+	for _, path := range []string{"/v1/locks/fresh", "/v1/elections/fresh"} {
+		fresh := leader.Post(path, "ttl", "5m").Want(t, 201).Body
+		leader.Delete(path, "lease", fresh.Lease).Want(t, 200)
+	}
 	leader.Get("/livez").Want(t, 200)
 	leader.Get("/v1/locks/kept").Want(t, 200)
 	leader.Put("/v1/locks/kept", "lease", held.Lease).Want(t, 200)

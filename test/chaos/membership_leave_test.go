@@ -143,3 +143,27 @@ func withoutNode(nodes []*testcluster.Node, except *testcluster.Node) (left []*t
 	}
 	return left
 }
+
+// Kubernetes kills a sidecar two seconds after SIGTERM if the application has used the whole grace period.
+func TestMembership_LeaveCommandOrSIGTERM_GivesUpVoteWhileServing(t *testing.T) {
+	parallel(t)
+	g := testcluster.Start(t, 3, "--ephemeral", "--drain-timeout", "1h")
+	survivor, hooked, draining := g.Nodes[0], g.Nodes[1], g.Nodes[2]
+	held := draining.Post("/v1/locks/kept", "ttl", "1h", "owner", "me").Want(t, 201).Body
+	out, code := testcluster.RunProgram(t, "leave", "--server", "http://"+hooked.API, "--data-dir", survivor.Dir)
+	if code != 1 || !strings.Contains(out, "belongs to a different node") {
+		t.Errorf("with the admin socket of another node: exit code %d: %s", code, out)
+	}
+	if out, code := testcluster.RunProgram(t, "leave", "--data-dir", hooked.Dir); code != 0 {
+		t.Fatalf("exit code %d: %s", code, out)
+	}
+	draining.Terminate()
+	testcluster.Eventually(t, testenv.Timeout, "both nodes to become proxies", func() error {
+		return roleCounts{voters: 1, proxies: 2}.check(survivor.Roles())
+	})
+	for _, n := range g.NodesExcept(survivor) {
+		n.Post("/v1/locks/"+n.Name).Want(t, 201)
+		n.Kill()
+	}
+	wantHolder(t, survivor, "kept", "me", held.Token)
+}

@@ -85,7 +85,7 @@ func Evaluate(in Input) Report {
 	case in.NotJoinedReason != "":
 		r.Message = "starting: " + in.NotJoinedReason
 	case in.Draining:
-		r.Message = "stopping: this node is not accepting new requests"
+		r.Message = "stopping: this node is shutting down"
 	case in.LeaderInitError != "":
 		r.Message = "unavailable: this node was elected Raft leader but cannot serve: " + in.LeaderInitError
 	case in.RejectionReason != "":
@@ -142,7 +142,7 @@ func (r *Report) describeNoQuorum(in Input, s *memberSummary) {
 	default:
 		r.Message = fmt.Sprintf("unavailable: %d of %s reachable; quorum requires %d", s.healthyVoters,
 			formatCount(s.voters, "voter"), s.quorum)
-		r.Problems = append(r.Problems, quorumLossAdvice)
+		r.Problems = append(r.Problems, s.quorumLossAdvice())
 	}
 }
 
@@ -178,9 +178,16 @@ const (
 	newClusterWarningPeriod = time.Hour       // after bootstrap, holders of older locks may still be running
 )
 
-// quorumLossAdvice is the advice for a cluster in which too many voters are down or unreachable.
-const quorumLossAdvice = "bring the missing voters back first; the cluster then resumes with all of its data. Only if " +
-	"their data is permanently lost, follow " + quorumLossGuideURL
+// quorumLossAdvice returns the advice for a cluster in which too many voters are down or unreachable.
+func (s *memberSummary) quorumLossAdvice() string {
+	if slices.ContainsFunc(s.members, func(m MemberStatus) bool { return m.Role == clusterview.Voter && !m.Ephemeral }) {
+		return "bring the missing voters back first; the cluster then resumes with all of its data. Only if their data is " +
+			"permanently lost, follow " + quorumLossGuideURL
+	}
+	return "the cluster resumes if the missing voters return, but they are ephemeral and cannot once they are deleted. In that " +
+		"case, first confirm that any failed machine is off, and force-delete its pods. Then replace the remaining nodes, " +
+		"which loses all locks; follow " + quorumLossGuideURL
+}
 
 const quorumLossGuideURL = "https://github.com/sidelock/sidelock/blob/main/docs/operations/quorum-loss.md"
 

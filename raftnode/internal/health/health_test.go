@@ -15,6 +15,7 @@ import (
 //
 //	!     unreachable
 //	.     stopped gracefully
+//	e     ephemeral
 //	%     lost its data
 //	?     needs an operator
 //	~     will need an operator soon
@@ -53,6 +54,8 @@ func parseMembers(specs ...string) (all []MemberStatus) {
 				m.Healthy, m.RejectionMessage, m.InOtherCluster = false, "it is of cluster b", true
 			case '$':
 				m.Healthy, m.FatalError = false, "the disk is full"
+			case 'e':
+				m.Ephemeral = true
 			case '%':
 				m.DataDirDeleted = true
 			case '?':
@@ -184,7 +187,7 @@ var scenarios = []struct {
 	{"this sidecar has no cluster yet", Unavailable,
 		"starting: REASON", Input{NotJoinedReason: "REASON"}},
 	{"this sidecar stops", Unavailable,
-		"stopping: this node is not accepting new requests",
+		"stopping: this node is shutting down",
 		modified(clusterWithLeader("n1:v", "n2:v", "n3:v"), func(g *Input) { g.Draining = true })},
 }
 
@@ -249,6 +252,8 @@ func TestEvaluate_Causes_IncludeRemedy(t *testing.T) {
 			"bring the missing voters back first; the cluster then resumes with all of its data. Only if their data is " +
 				"permanently lost, follow https://github.com/sidelock/sidelock/blob/main/docs/operations/quorum-loss.md"},
 			[]string{"n3 was shut down gracefully"}},
+		"no quorum of ephemeral voters": {modified(clusterWithLeader("n1:ve", "n2:ve!", "n3:ve!"), dropLeader),
+			[]string{"n2 and n3 are unreachable", "the cluster resumes if the missing voters return, but they are ephemeral"}, nil},
 		"no quorum because of lag": {clusterWithLeader("n1:v", "n2:v^", "n3:v!"), []string{"n2 responds but lags", "n3 is unreachable"}, nil},
 		"deleted while it runs":    {clusterWithLeader("n1:v", "n2:v%?", "n3:v%?"), []string{"n2: the disk is gone", "n3: the disk is gone"}, nil},
 		"deleted, then stopped":    {clusterWithLeader("n1:v", "n2:v", "n3:v.%?"), []string{"n3 has lost its data"}, nil},

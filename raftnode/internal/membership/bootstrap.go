@@ -132,6 +132,7 @@ func (d *discovery) Probe(ctx context.Context, addr string, status bootstrap.Sta
 func (d *discovery) probeAddr(ctx context.Context, addr string, status bootstrap.Status) probe.Result {
 	a := probe.Send(ctx, d.PeerPort, addr, status)
 	d.stopIfRolledBack(a.Err)
+	d.recordProbeResult(a)
 	return a
 }
 

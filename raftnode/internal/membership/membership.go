@@ -91,6 +91,7 @@ type Manager struct {
 	shutdownCtx            context.Context // canceled when the node shuts down
 	bootstrapper           *bootstrap.Bootstrapper
 	discovery              *discovery
+	probes                 probeHistory
 	raftRestartRequests    chan string                // receives the reason when raft must be restarted
 	clusterReplacedReports chan clusterReplacedReport // receives a report when this node's cluster has been replaced
 	backgroundStarted      bool                       // whether discovery and the forwarding client are running

@@ -21,10 +21,15 @@ type removalRequest struct {
 	validThroughBootCount uint64 // the request is void once the node's boot count exceeds this; a restarted node may rejoin
 }
 
-// Leave gracefully removes this node from the Raft configuration. See raftnode.Node.Leave.
-func (m *Manager) Leave(ctx context.Context) error {
+// StartLeaving asks the leader to replace this node, and not to make it a member again. It does not wait.
+func (m *Manager) StartLeaving() {
 	m.Self.Leaving.Store(true)
 	m.Forwarder.PingNow()
+}
+
+// Leave gracefully removes this node from the Raft configuration. See raftnode.Node.Leave.
+func (m *Manager) Leave(ctx context.Context) error {
+	m.StartLeaving()
 	start := time.Now()
 	if err := Poll(ctx, func() bool { return m.canExitAfterLeave(start) }); err != nil {
 		return fmt.Errorf(

@@ -1,0 +1,193 @@
+package raftnode
+
+import (
+	"crypto/rand"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/internal/peer/mtls"
+	"github.com/sidelock/sidelock/raftnode/internal/membership"
+)
+
+// runPods runs a Deployment with three voting sidecars.
+func runPods(t *testing.T, f func(*testCluster, *podDNS)) {
+	t.Helper()
+	dns := newPodDNS(t, 3)
+	runCluster(t, 3, func(tc *testCluster) { f(tc, dns) }, withPodConfig(dns), withClusterName("web"))
+}
+
+// The pods are deleted together, and their sidecars are killed without a graceful shutdown.
+func TestStartLeaving_AllVoters_ServeUntilReplaced(t *testing.T) {
+	runPods(t, func(tc *testCluster, dns *podDNS) {
+		old := tc.hosts
+		tc.mustAcquire(old[0], lockCommand("kept", "holder", time.Hour, 1))
+		for _, h := range old {
+			h.runningNode().StartLeaving()
+		}
+		tc.sleep(15 * time.Second)
+		tc.awaitRoles(time.Second, 1, 0, 2)
+		for _, h := range old {
+			tc.mustAcquire(h, lockCommand(h.name, h.name, time.Hour, 1))
+		}
+		successor := tc.startPod(dns, "new")
+		tc.sleep(15 * time.Second)
+		for _, h := range old {
+			h.kill()
+		}
+		tc.mustRenew(successor, "kept", "holder")
+	})
+}
+
+func TestStartLeaving_NotEphemeral_KeepsVote(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		if tc.follower().runningNode().StartLeaving() {
+			t.Error("StartLeaving returned true")
+		}
+		tc.sleep(15 * time.Second)
+		tc.awaitRoles(time.Second, 3, 0, 0)
+	})
+}
+
+// awaitFailOpenTimeout waits until a node that has just started can tell whether it may fail open.
+func (tc *testCluster) awaitFailOpenTimeout(n *Node) {
+	tc.t.Helper()
+	tc.sleep(membership.FailOpenTimeout - time.Second)
+	if n.CanFailOpen() {
+		tc.t.Error("the node fails open during its first minute")
+	}
+	tc.sleep(5 * time.Second)
+	if n.Status().Ready {
+		tc.t.Fatal("the node is ready")
+	}
+}
+
+func TestCanFailOpen_NewPod_TellsOutageFromMisconfiguration(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		crashed, deleted     int  // the number of old pods; only those that have crashed remain in DNS
+		onlyProxyReachable   bool // the new pod cannot reach the voters
+		wrongSecret          bool
+		configure            func(*Config)
+		wantVoter, wantProxy bool
+	}{
+		"quorum lost":          {crashed: 2, wantVoter: true, wantProxy: true},
+		"only pod":             {deleted: 3, wantVoter: true, wantProxy: true},
+		"nobody responds":      {crashed: 3, wantProxy: true},
+		"only proxy reachable": {onlyProxyReachable: true, wantProxy: true},
+		"lookup fails":         {deleted: 3, configure: func(c *Config) { c.JoinAddrs[0] += ".missing" }, wantProxy: true},
+		"wrong cluster name":   {configure: func(c *Config) { c.ClusterName = "other" }},
+		"wrong secret":         {wrongSecret: true},
+	} {
+		for proxy, want := range map[bool]bool{false: test.wantVoter, true: test.wantProxy} {
+			t.Run(fmt.Sprint(name, ", proxy=", proxy), func(t *testing.T) {
+				runPods(t, func(tc *testCluster, dns *podDNS) {
+					for _, h := range tc.hosts[:test.crashed+test.deleted] {
+						h.crash()
+						dns.set(h.name, test.crashed > 0)
+					}
+					if test.onlyProxyReachable {
+						tc.startPod(dns, "job")
+						tc.net.Partition("new", "n1", "n2", "n3")
+					}
+					if test.wrongSecret {
+						tc.configureDeps = withNewSecret(tc)
+					}
+					tc.sleep(5 * time.Second)
+					dns.set("new", true)
+					n := tc.joinNode("new", func(c *Config) {
+						tc.configure(c)
+						c.JoinOnly, c.ProxyOnly = false, proxy
+						if test.configure != nil {
+							test.configure(c)
+						}
+					}).runningNode()
+					if tc.awaitFailOpenTimeout(n); n.CanFailOpen() != want {
+						t.Errorf("CanFailOpen() = %v, want %v; %s", !want, want, n.Status().NotReadyReason)
+					}
+				})
+			})
+		}
+	}
+}
+
+// withNewSecret gives a node a peer secret that no other node has.
+func withNewSecret(tc *testCluster) func(*Deps) {
+	file := filepath.Join(tc.root, "peer.secret")
+	if err := os.WriteFile(file, []byte(rand.Text()+rand.Text()), 0o600); err != nil {
+		tc.t.Fatal(err)
+	}
+	security, err := mtls.FromSecret(tc.t.Context(), file, tc.logger())
+	if err != nil {
+		tc.t.Fatal(err)
+	}
+	tc.t.Cleanup(func() { security.Close() })
+	return func(d *Deps) { d.Security = security }
+}
+
+func TestCanFailOpen_NextPodDoesNotRespondYet_KeepsPassing(t *testing.T) {
+	runPods(t, func(tc *testCluster, dns *podDNS) {
+		for _, h := range tc.hosts {
+			h.kill()
+			dns.set(h.name, false)
+		}
+		n := tc.startPod(dns, "first").runningNode()
+		tc.awaitFailOpenTimeout(n)
+		before := n.CanFailOpen()
+		dns.set("second", true)
+		if tc.sleep(10 * time.Second); !before || !n.CanFailOpen() {
+			t.Errorf("CanFailOpen() = %v and then %v, want true", before, n.CanFailOpen())
+		}
+	})
+}
+
+func TestCanFailOpen_LastSurvivorRestarts_Passes(t *testing.T) {
+	runPods(t, func(tc *testCluster, _ *podDNS) {
+		for _, h := range tc.hosts {
+			h.crash()
+		}
+		n := tc.hosts[0].start()
+		if tc.awaitFailOpenTimeout(n); !n.CanFailOpen() {
+			t.Error("the node does not fail open")
+		}
+	})
+}
+
+// A rollout starts enough pods with another cluster name for them to bootstrap.
+func TestHasClusterNameConflict_SecondCluster_HoldsBackOnlyNewPods(t *testing.T) {
+	runPods(t, func(tc *testCluster, dns *podDNS) {
+		check := func() {
+			for i, h := range tc.hosts {
+				if got, want := h.runningNode().HasClusterNameConflict(), i >= 3; got != want {
+					t.Errorf("%s: HasClusterNameConflict() = %v, want %v", h.name, got, want)
+				}
+			}
+		}
+		check()
+		tc.configureDeps = withoutLogCheck
+		for _, name := range []string{"a", "b", "c", "d"} {
+			dns.set(name, true)
+			tc.joinNode(name, func(c *Config) { dns.configure(c); c.JoinOnly, c.ClusterName = false, "other" })
+		}
+		tc.sleep(2 * membership.FailOpenTimeout)
+		if !tc.hosts[3].runningNode().Status().Ready {
+			t.Error("the new pods have not bootstrapped")
+		}
+		check()
+
+		for _, h := range tc.hosts[4:] {
+			h.kill()
+		}
+		tc.sleep(5 * time.Second) // until the second cluster has no leader
+		wrong := tc.joinNode("wrong", func(c *Config) { dns.configure(c); c.ClusterName = "other" }).runningNode()
+		right := tc.joinNode("right", tc.configure).runningNode()
+		if tc.awaitFailOpenTimeout(wrong); wrong.CanFailOpen() {
+			t.Error("a new pod of the second cluster fails open")
+		}
+		if right.HasClusterNameConflict() {
+			t.Error("a new pod of the first cluster is held back")
+		}
+	})
+}
