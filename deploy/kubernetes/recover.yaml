@@ -1,4 +1,4 @@
-# Runs `sidelock recover` on the volume of a stopped sidecar. Follow the steps in docs/operations/kubernetes.md: compare
+# Runs `sidelock recover` on the volume of a stopped node. Follow the steps in docs/operations/quorum-loss.md: compare
 # all surviving PersistentVolumeClaims with --show, then recover the best one with --yes.
 apiVersion: v1
 kind: Pod
@@ -16,7 +16,7 @@ spec:
   containers:
   - name: recover
     image: sidelock:1.0.0 # the release that last used this volume
-    args: [recover, --data-dir, /var/lib/sidelock/node, --show]
+    args: [recover, --data-dir, /data/node, --show]
     securityContext:
       runAsUser: 65532 # the owner of the data
       runAsGroup: 65532
@@ -24,8 +24,8 @@ spec:
       readOnlyRootFilesystem: true
       capabilities: {drop: [ALL]}
     volumeMounts:
-    - {name: data, mountPath: /var/lib/sidelock}
+    - {name: data, mountPath: /data}
   volumes:
   - name: data
     persistentVolumeClaim:
-      claimName: sidelock-data-web-0
+      claimName: sidelock-data-web-sidelock-0

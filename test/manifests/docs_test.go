@@ -2,6 +2,7 @@ package manifests
 
 import (
 	"fmt"
+	"maps"
 	"regexp"
 	"strings"
 	"testing"
@@ -33,8 +34,7 @@ func TestDocs_EnvironmentVariables_Exist(t *testing.T) {
 }
 
 // TestDockerfile_MatchesManifests checks that the image has the user that the manifests assume and the binary path
-// that the job and the documentation use. It also checks that the manifests override every sidelock variable that the
-// image sets.
+// that the job and the documentation use. It also checks the settings that the manifests leave to the image.
 func TestDockerfile_MatchesManifests(t *testing.T) {
 	dockerfile := readFile(t, "../../Dockerfile")
 	w := buildVariant(t, "statefulset").workloads()[0]
@@ -45,7 +45,7 @@ func TestDockerfile_MatchesManifests(t *testing.T) {
 		}
 	}
 	for file, text := range map[string]string{
-		kubernetesDir + "/cronjob/job.yaml":   "COPY --from=" + w.sidecar().Image + " /sidelock ",
+		kubernetesDir + "/cronjob.yaml":       "COPY --from=" + w.sidecar().Image + " /sidelock ",
 		nomadJobPath:                          fmt.Sprintf(`user   = "%d:%d"`, *c.RunAsUser, *c.RunAsGroup),
 		"../../docs/operations/kubernetes.md": "-- /sidelock status",
 	} {
@@ -53,9 +53,18 @@ func TestDockerfile_MatchesManifests(t *testing.T) {
 			t.Errorf("%s does not say %s", file, text)
 		}
 	}
-	for _, m := range regexp.MustCompile(`SIDELOCK_(\w+)=`).FindAllStringSubmatch(dockerfile, -1) {
-		if w.flagValue(strings.ToLower(strings.ReplaceAll(m[1], "_", "-"))) == "" {
-			t.Errorf("the image sets SIDELOCK_%s, and the sidecar's container does not override it", m[1])
-		}
+	env := map[string]string{}
+	for _, m := range regexp.MustCompile(`(SIDELOCK_\w+)=(\S+)`).FindAllStringSubmatch(dockerfile, -1) {
+		env[m[1]] = m[2]
+	}
+	if !maps.Equal(env, imageEnv()) {
+		t.Errorf("the image sets %v, but the manifests rely on %v", env, imageEnv())
+	}
+}
+
+func TestDocs_KubernetesGuide_ContainsSidecarPatch(t *testing.T) {
+	const page = "../../docs/operations/kubernetes.md"
+	if !strings.Contains(readFile(t, page), readFile(t, kubernetesDir+"/sidecar.yaml")) {
+		t.Errorf("%s does not contain deploy/kubernetes/sidecar.yaml verbatim", page)
 	}
 }

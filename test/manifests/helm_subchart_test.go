@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -15,14 +16,15 @@ import (
 type layout string
 
 const (
-	standalone      layout = "standalone"
-	centralSubchart layout = "central subchart"
-	sidecarSubchart layout = "sidecar subchart"
+	standalone        layout = "standalone"
+	centralSubchart   layout = "central subchart"
+	sidecarSubchart   layout = "sidecar subchart"
+	dedicatedSubchart layout = "sidecar subchart with dedicated voters"
 )
 
 var (
 	centralLayouts = []layout{standalone, centralSubchart}
-	allLayouts     = []layout{standalone, centralSubchart, sidecarSubchart}
+	allLayouts     = []layout{standalone, centralSubchart, sidecarSubchart, dedicatedSubchart}
 )
 
 // installation is a chart in one layout, with one version of Helm.
@@ -60,8 +62,8 @@ func (in installation) configure(settings string) string {
 	if in.layout == standalone {
 		return "{" + settings + "}"
 	}
-	if in.layout == sidecarSubchart {
-		settings = "mode: sidecar, networkPolicy: {extraIngress: []}, " + settings
+	if in.layout != centralSubchart {
+		settings = fmt.Sprintf("mode: sidecar, dedicatedVoters: %t, %s", in.layout == dedicatedSubchart, settings)
 	}
 	parentValues, _, _ := strings.Cut(readFile(in.t, helmDir+"/example/values.yaml"), "\nsidelock:")
 	writeFile(in.t, filepath.Join(in.dir, "values.yaml"), parentValues+"\nsidelock: {"+settings+"}\n")
@@ -76,6 +78,13 @@ func forEachPod(m *manifest, check func(corev1.PodSpec, corev1.Container)) {
 	for _, p := range m.pods {
 		check(p.Spec, p.Spec.Containers[0])
 	}
+}
+
+func fsGroup(pod corev1.PodSpec) *int64 {
+	if pod.SecurityContext == nil {
+		return nil
+	}
+	return pod.SecurityContext.FSGroup
 }
 
 func checkJSON(t *testing.T, want string, values ...any) {
@@ -105,7 +114,7 @@ func TestChart_AllInstallations_PassAllRules(t *testing.T) {
 func TestChart_RenderedForArgoCD_IsStable(t *testing.T) {
 	forEachInstallation(t, allLayouts, func(t *testing.T, in installation) {
 		settings := monitoringValues + ", peerSecret: {existingSecret: web-sidelock-peer}"
-		if in.layout != sidecarSubchart {
+		if slices.Contains(centralLayouts, in.layout) {
 			settings += ", tls: {existingSecret: tls}, auth: {keys: {admin: {enabled: false}, " +
 				"web: {verbs: [read], prefixes: [web], sha256: " + strings.Repeat("a", 64) + "}}}"
 		}
@@ -141,7 +150,7 @@ func TestChart_EmptyString_RemovesDefault(t *testing.T) {
 		forEachPod(m, func(pod corev1.PodSpec, c corev1.Container) {
 			s := c.SecurityContext
 			checkJSON(t, `[{"requests":{"memory":"64Mi"}}]`, c.Resources)
-			checkJSON(t, "[null,null,null]", pod.SecurityContext.FSGroup, s.RunAsUser, s.SeccompProfile)
+			checkJSON(t, "[null,null,null]", fsGroup(pod), s.RunAsUser, s.SeccompProfile)
 			checkJSON(t, "[0,false]", s.RunAsGroup, s.AllowPrivilegeEscalation)
 		})
 		if _, ok := m.configMaps[0].Labels["grafana_dashboard"]; ok {
@@ -153,12 +162,15 @@ func TestChart_EmptyString_RemovesDefault(t *testing.T) {
 func TestChart_OpenShift_OmitsOnlyDefaultIDs(t *testing.T) {
 	forEachInstallation(t, allLayouts, func(t *testing.T, in installation) {
 		for _, tt := range []struct{ settings, want string }{
-			{"", "[null,null,null]"},
-			{"podSecurityContext: {fsGroup: 1000650000}", "[1000650000,null,null]"},
+			{"", "[null]"},
+			{"podSecurityContext: {fsGroup: 1000650000}", "[1000650000]"},
 		} {
 			m := in.render(in.configure(tt.settings), "--api-versions=security.openshift.io/v1")
 			forEachPod(m, func(pod corev1.PodSpec, c corev1.Container) {
-				checkJSON(t, tt.want, pod.SecurityContext.FSGroup, c.SecurityContext.RunAsUser, c.SecurityContext.RunAsGroup)
+				if isSidecar := c.RestartPolicy != nil; !isSidecar {
+					checkJSON(t, tt.want, fsGroup(pod))
+				}
+				checkJSON(t, "[null,null]", c.SecurityContext.RunAsUser, c.SecurityContext.RunAsGroup)
 			})
 		}
 	})

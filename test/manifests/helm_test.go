@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/x509"
 	"encoding/base64"
+	"encoding/json"
 	"encoding/pem"
 	"flag"
 	"fmt"
@@ -135,6 +136,7 @@ func decodeHelmOutput(t *testing.T, out string) *manifest {
 
 const (
 	exampleWorkloadFile = "templates/deployment.yaml"
+	dedicatedValues     = "sidelock: {dedicatedVoters: true}"
 	monitoringValues    = "metrics: {serviceMonitor: {enabled: true}, prometheusRule: {enabled: true}, " +
 		"dashboard: {enabled: true}}"
 )
@@ -160,6 +162,11 @@ func TestChart_Variants_PassLintAndAllRules(t *testing.T) {
 		{"larger", copyChart(t, "sidelock"), "{drainTimeoutSeconds: 120, resources: {limits: {memory: 1.5Gi}}}"},
 		{"Deployment and CronJob", copyChart(t, "example"), "sidelock: {" + monitoringValues + "}"},
 		{"StatefulSet", exampleWithSpec(t, "StatefulSet", "podManagementPolicy: Parallel"), ""},
+		{"network policy", copyChart(t, "example"), "sidelock: {networkPolicy: {enabled: true, extraIngress: []}}"},
+		{"dedicated voters", exampleWithSpec(t, "Deployment", "strategy: {type: Recreate}"),
+			"{replicaCount: 1, " + dedicatedValues + "}"},
+		{"autoscaled StatefulSet", exampleWithSpec(t, "StatefulSet", "").edit(exampleWorkloadFile, "replicas:", "# replicas:"),
+			dedicatedValues},
 	} {
 		if out, err := tt.chart.helm(tt.values, "lint", "--strict"); err != nil {
 			t.Errorf("%s: helm lint: %v%s", tt.name, err, out)
@@ -176,7 +183,7 @@ var chartMutations = []mutation{
 	{"api-stays-inside", "sidelock", "values.yaml", "extraEnv: []",
 		"extraEnv: [{name: SIDELOCK_API_INSECURE_NO_TLS, value: 'true'}]"},
 	{"policy", "sidelock", "templates/_pod.tpl", "SIDELOCK_API_AUTH_FILE", "SIDELOCK_AUDIT_LOG"},
-	{"grace", "sidelock", "templates/_pod.tpl", "drainTimeoutSeconds 25", "drainTimeoutSeconds 5"},
+	{"grace", "sidelock", "templates/statefulset.yaml", "add 25", "add 5"},
 	{"secret", "sidelock", "templates/secrets.yaml", "  peer.secret:", "  secret:"},
 	{"mesh", "sidelock", "templates/_pod.tpl", "5625,5626,5627", "5626,5627"},
 	{"service-monitor", "sidelock", "templates/servicemonitor.yaml", "targetPort: 5627", "targetPort: 5625"},
@@ -457,21 +464,68 @@ func TestChart_CentralPods_EnforceGeneratedKeys(t *testing.T) {
 	}
 }
 
-// The sidecar is defined twice, for kustomize and for Helm. This test keeps the two definitions from drifting apart.
-func TestInject_Sidecar_MatchesKustomize(t *testing.T) {
-	got := copyChart(t, "example").render("").workloads()[0]
-	want := buildVariant(t, "deployment").workloads()[0]
-	for _, e := range want.sidecar().Env {
-		flag := flagForEnv(e.Name)
-		value := strings.Replace(got.flagValue(flag), "-peers", "", 1)
-		if value != want.flagValue(flag) {
-			t.Errorf("--%s is %q, want %q", flag, value, want.flagValue(flag))
+// The container is defined in deploy/kubernetes too. This test keeps the definitions from drifting apart.
+func TestInject_Container_MatchesManifests(t *testing.T) {
+	describe := func(w workload) []any {
+		c := w.sidecar()
+		fields := []any{w.kind, c.Image, c.RestartPolicy, c.Lifecycle, c.Resources, c.SecurityContext,
+			c.StartupProbe.FailureThreshold, c.ReadinessProbe != nil, w.expandEnvRefs("$(GOMEMLIMIT)")}
+		for _, flag := range []string{"role", "ephemeral", "bootstrap-expect", "drain-timeout", "api-addr"} {
+			fields = append(fields, w.flagValue(flag))
+		}
+		return fields
+	}
+	for variant, values := range map[string]string{"deployment": "", "proxy": dedicatedValues} {
+		got := copyChart(t, "example").render(values).workloads()
+		for i, w := range buildVariant(t, variant).workloads() {
+			want, err := json.Marshal(describe(w))
+			if err != nil {
+				t.Fatal(err)
+			}
+			checkJSON(t, string(want), describe(got[i])...)
 		}
 	}
-	gotContainer, wantContainer := got.sidecar(), want.sidecar()
-	gotContainer.Env, wantContainer.Env, gotContainer.ImagePullPolicy = nil, nil, ""
-	if !reflect.DeepEqual(gotContainer, wantContainer) {
-		t.Errorf("got  %v\nwant %v", &gotContainer, &wantContainer)
+}
+
+// exampleWithoutBudget returns the example chart with the defaults of sidecar mode.
+func exampleWithoutBudget(t *testing.T) chart {
+	t.Helper()
+	return copyChart(t, "example").edit("values.yaml", "podDisruptionBudget: {enabled: true}", "")
+}
+
+func TestInject_Defaults_LeaveApplicationUnchanged(t *testing.T) {
+	m := exampleWithoutBudget(t).render("")
+	spec := m.deployments[0].Spec
+	pod := spec.Template.Spec
+	checkJSON(t, "[{},0]", spec.Strategy, spec.MinReadySeconds)
+	checkJSON(t, "[null,null,null]", pod.SecurityContext, pod.TerminationGracePeriodSeconds, pod.EnableServiceLinks)
+	checkJSON(t, "[null,null]", m.disruptionBudgets, m.networkPolicies)
+}
+
+func TestChart_DedicatedVoters_HaveOwnBudgetAndSpreading(t *testing.T) {
+	m := exampleWithoutBudget(t).render(dedicatedValues)
+	voters, application := m.statefulSets[0].Spec.Template, m.deployments[0].Spec.Template
+	if len(m.disruptionBudgets) != 1 || len(m.networkPolicies) != 0 || len(voters.Spec.Volumes) != 1 {
+		t.Fatalf("got %d budgets, %d policies and the volumes %v, want one budget, no policy and only the peer secret",
+			len(m.disruptionBudgets), len(m.networkPolicies), voters.Spec.Volumes)
+	}
+	budget, spread := m.disruptionBudgets[0].Spec.Selector, voters.Spec.TopologySpreadConstraints[0].LabelSelector
+	if selectorMatches(budget, application.Labels) || selectorMatches(spread, application.Labels) {
+		t.Errorf("the budget (%v) or the spreading (%v) counts the application's pods", budget, spread)
+	}
+}
+
+func TestChart_DedicatedVoters_ServeProxy(t *testing.T) {
+	m := copyChart(t, "example").render(
+		"{replicaCount: 1, sidelock: {dedicatedVoters: true, replicaCount: 5, cluster: {voters: 5, bootstrapExpect: 5}}}")
+	t.Parallel()
+	c := &cluster{t: t, dir: t.TempDir(), objects: m}
+	c.start(m.workloads()[0])
+	proxy := c.start(m.workloads()[1])[0]
+	proxy.awaitStarted()
+	cmd := exec.Command(binaryPath, "run", "job", "--server", "http://"+proxy.api(), "--", "true")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Errorf("%v: %s", err, out)
 	}
 }
 
@@ -489,7 +543,7 @@ func TestInject_ExistingSettings_ArePreserved(t *testing.T) {
 		pod.InitContainers[1].Name, w.volume("cache").Name, pod.TopologySpreadConstraints[0].TopologyKey,
 		w.podTemplate.Labels["app"], w.podTemplate.Annotations["config.linkerd.io/skip-outbound-ports"],
 		w.podTemplate.Annotations["backup.velero.io/backup-volumes-excludes"])
-	if want := "130 1000650000 sidelock migrate cache rack web 5432,5626 cache,sidelock-data\n"; got != want {
+	if want := "100 1000650000 sidelock migrate cache rack web 5432,5626 cache,sidelock-data\n"; got != want {
 		t.Errorf("got  %swant %s", got, want)
 	}
 }
@@ -533,13 +587,14 @@ func TestInject_UnsafeWorkload_Fails(t *testing.T) {
 		values, want string
 	}{
 		{copyChart(t, "example"), "sidelock: {mode: central}", "sidelock.mode=sidecar"},
-		{copyChart(t, "example"), "replicaCount: 1", "run at least 3"},
+		{copyChart(t, "example"), "replicaCount: 1", "run at least 3, or set sidelock.dedicatedVoters=true"},
+		{edit("replicas:", "# replicas:"), "", "autoscaler, set sidelock.dedicatedVoters=true"},
 		{copyChart(t, "example"), "replicaCount: 10", "bootstrapExpect to at least 6"},
 		{copyChart(t, "example"), "sidelock: {cluster: {state: existing}}", "never starts again"},
 		{copyChart(t, "example"), "sidelock: {tls: {existingSecret: tls}}", "only in central mode"},
 		{copyChart(t, "example"), "sidelock: {auth: {keys: {admin: {verbs: [read]}}}}", "only in central mode"},
 		{copyChart(t, "example"), "sidelock: {auth: {keys: {a: {verbs: [read], prefixes: [a]}}}}", "only in central mode"},
-		{copyChart(t, "example").edit("values.yaml", "extraIngress: []", "enabled: true"), "", "close all ports"},
+		{copyChart(t, "example"), "sidelock: {networkPolicy: {enabled: true}}", "close all ports"},
 		{exampleWithWorker(t, "Deployment", 3, ""), "", `pass "role" "proxy"`},
 		{exampleWithWorker(t, "Deployment", 3, `"role" "voter"`), "", `pass "proxy", or omit it`},
 		{exampleWithWorker(t, "Deployment", 3, `"roles" "proxy"`), "", "sidelock.inject takes"},
@@ -550,9 +605,10 @@ func TestInject_UnsafeWorkload_Fails(t *testing.T) {
 		{edit("kind: Deployment", "kind: DaemonSet"), "", "exactly one Deployment"},
 		{edit("{{- end }}", "---\nkind: Service\n{{- end }}"), "", "exactly one Deployment"},
 		{edit("      containers:", "      hostNetwork: true\n      containers:"), "", "hostNetwork"},
-		{edit("          image:", "          ports: [{containerPort: 80}]\n          image:"), "", "extraIngress"},
-		{exampleWithSpec(t, "Deployment", "strategy: {type: Recreate}"), "", "maxUnavailable: 0"},
-		{exampleWithSpec(t, "Deployment", "strategy: {rollingUpdate: {maxUnavailable: 25%}}"), "", "maxUnavailable: 0"},
+		{edit("          image:", "          ports: [{containerPort: 80}]\n          image:"),
+			"sidelock: {networkPolicy: {enabled: true, extraIngress: []}}", "extraIngress"},
+		{exampleWithSpec(t, "Deployment", "strategy: {type: Recreate}"), "", "sidelock.dedicatedVoters=true"},
+		{exampleWithSpec(t, "Deployment", "strategy: {rollingUpdate: {maxUnavailable: 100%}}"), "", "maxUnavailable: 0"},
 		{exampleWithSpec(t, "StatefulSet", ""), "", "podManagementPolicy: Parallel"},
 		{exampleWithSpec(t, "StatefulSet", parallel+"updateStrategy: {rollingUpdate: {maxUnavailable: 2}}"),
 			"", "maxUnavailable: 1"},

@@ -2,10 +2,13 @@ package manifests
 
 import (
 	"fmt"
-	"os"
+	"path"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
+
+	corev1 "k8s.io/api/core/v1"
 )
 
 // kubernetesDir is the directory of the Kubernetes manifests, relative to this package.
@@ -14,29 +17,73 @@ const kubernetesDir = "../../deploy/kubernetes"
 // testSecret is a peer secret in the format of a generated one.
 const testSecret = "pVqYl5T0gk0nD1dM3m0hT2lS5q6uQm7y0cG8aWb9xEo=\n"
 
-// variants lists every buildable variant, including those that are enabled by uncommenting a line.
-var variants = []string{"statefulset", "deployment", "cronjob", "monitored", "elector", "autoscaler"}
+// variant is a way to combine the files in deploy/kubernetes. The patches apply to the Deployment named web.
+type variant struct{ resources, patches []string }
 
-// extraFiles returns the files that are not in the repository: a secret, and a variant that enables the optional
-// monitoring component.
-func extraFiles() map[string]string {
-	return map[string]string{
-		"base/peer.secret": testSecret,
-		"monitored/kustomization.yaml": "apiVersion: kustomize.config.k8s.io/v1beta1\nkind: Kustomization\n" +
-			"resources: [../statefulset]\ncomponents: [../monitoring]\n",
+var variants = map[string]variant{
+	"deployment": {
+		resources: []string{applicationFile, serviceFile, networkPolicyFile, podMonitorFile},
+		patches:   []string{sidecarFile, recommendedFile},
+	},
+	"proxy": {
+		resources: []string{applicationFile, serviceFile, votersFile, networkPolicyFile, podMonitorFile},
+		patches:   []string{proxyFile, recommendedFile},
+	},
+	"voters":      {resources: []string{serviceFile, votersFile}},
+	"statefulset": {resources: []string{serviceFile, statefulSetFile}},
+	"cronjob":     {resources: []string{serviceFile, cronJobFile, networkPolicyFile}},
+}
+
+const (
+	applicationFile   = "testdata/application.yaml"
+	unrelatedFile     = "testdata/unrelated.yaml"
+	cronJobFile       = kubernetesDir + "/cronjob.yaml"
+	networkPolicyFile = kubernetesDir + "/networkpolicy.yaml"
+	podMonitorFile    = kubernetesDir + "/podmonitor.yaml"
+	proxyFile         = kubernetesDir + "/proxy.yaml"
+	recommendedFile   = kubernetesDir + "/recommended.yaml"
+	serviceFile       = kubernetesDir + "/service.yaml"
+	sidecarFile       = kubernetesDir + "/sidecar.yaml"
+	statefulSetFile   = kubernetesDir + "/statefulset.yaml"
+	votersFile        = kubernetesDir + "/voters.yaml"
+)
+
+// files returns a kustomization of the variant, with the Secret that users create by hand.
+func (v variant) files(t *testing.T) map[string]string {
+	t.Helper()
+	const patchHeader = "apiVersion: apps/v1\nkind: Deployment\nmetadata: {name: web}\n"
+	files := map[string]string{"peer.secret": testSecret}
+	var resources, patches []string
+	for _, file := range v.resources {
+		files[path.Base(file)] = readFile(t, file)
+		resources = append(resources, path.Base(file))
 	}
+	for _, file := range v.patches {
+		files[path.Base(file)] = patchHeader + readFile(t, file)
+		patches = append(patches, "{path: "+path.Base(file)+"}")
+	}
+	files["kustomization.yaml"] = fmt.Sprintf(`resources: [%s]
+patches: [%s]
+secretGenerator: [{name: web-sidelock, files: [peer.secret], options: {disableNameSuffixHash: true}}]
+`, strings.Join(resources, ", "), strings.Join(patches, ", "))
+	return files
+}
+
+func (v variant) build(t *testing.T) *manifest {
+	t.Helper()
+	m, err := buildManifest(v.files(t))
+	if err != nil {
+		t.Fatalf("%v: %v", v, err)
+	}
+	if len(m.workloads()) == 0 {
+		t.Fatalf("%v has no workload", v)
+	}
+	return m
 }
 
 func buildVariant(t *testing.T, name string) *manifest {
 	t.Helper()
-	m, err := buildManifest(os.DirFS(kubernetesDir), name, extraFiles())
-	if err != nil {
-		t.Fatalf("%s: %v", name, err)
-	}
-	if len(m.workloads()) != 1 {
-		t.Fatalf("%s has %d workloads, want one", name, len(m.workloads()))
-	}
-	return m
+	return variants[name].build(t)
 }
 
 // checkAllRules returns the violations of all rules, each formatted as "rule: message".
@@ -48,7 +95,7 @@ func checkAllRules(m *manifest, f serverFacts) (all []string) {
 }
 
 func TestVariants_PassAllRules(t *testing.T) {
-	for _, name := range variants {
+	for name := range variants {
 		for _, v := range checkAllRules(buildVariant(t, name), loadServerFacts(t)) {
 			t.Errorf("%s: %s", name, v)
 		}
@@ -58,72 +105,72 @@ func TestVariants_PassAllRules(t *testing.T) {
 // mutation is a single text replacement in one file of a variant.
 type mutation struct{ rule, variant, file, old, new string }
 
-const (
-	podTemplateFile   = "sidecar/podtemplate.yaml"
-	applicationFile   = "application/application.yaml"
-	statefulSetFile   = "statefulset/statefulset.yaml"
-	deploymentFile    = "deployment/deployment.yaml"
-	networkPolicyFile = "base/networkpolicy.yaml"
-)
-
 var mutations = []mutation{
-	{"native-sidecar", "statefulset", podTemplateFile, "restartPolicy: Always", ""},
-	{"flags", "statefulset", podTemplateFile, "SIDELOCK_JOIN", "SIDELOCK_JOINS"},
-	{"flags", "statefulset", podTemplateFile, "args: [serve]", "args: [serve, --ephemeral]"},
-	{"probes", "statefulset", podTemplateFile, "value: :5627", "value: :5628"},
-	{"probes", "cronjob", podTemplateFile, "path: /livez", "path: /readyz"},
-	{"probes", "statefulset", podTemplateFile, `path: "/readyz?stable=1"`, "path: /readyz"},
-	{"grace", "statefulset", "sidecar/pod.yaml", "terminationGracePeriodSeconds: 60", "terminationGracePeriodSeconds: 50"},
-	{"grace", "deployment", podTemplateFile, "value: 5s", "value: 25s"},
-	{"images", "statefulset", "sidecar/kustomization.yaml", "newTag: 1.0.0", "newTag: latest"},
-	{"images", "cronjob", "cronjob/job.yaml", "image: nightly:1.0.0", "image: nightly"},
-	{"privileges", "deployment", podTemplateFile, "drop: [ALL]", "drop: [NET_RAW]"},
-	{"privileges", "deployment", podTemplateFile, "runAsUser: 65532", "runAsUser: 0"},
-	{"privileges", "statefulset", applicationFile, "readOnlyRootFilesystem: true", ""},
-	{"privileges", "statefulset", applicationFile, "runAsNonRoot: true", ""},
-	{"resources", "statefulset", podTemplateFile, "value: 358MiB", "value: 512MiB"},
-	{"resources", "statefulset", podTemplateFile, "memory: 512Mi", "cpu: 1"},
-	{"service-links", "cronjob", "sidecar/job.yaml", "enableServiceLinks: false", "enableServiceLinks: true"},
-	{"secret", "statefulset", "base/kustomization.yaml", "disableNameSuffixHash: true", "disableNameSuffixHash: false"},
-	{"secret", "statefulset", podTemplateFile, "defaultMode: 0440", "defaultMode: 0444"},
-	{"secret", "cronjob", podTemplateFile, "mountPath: /etc/sidelock/peer, readOnly: true", "mountPath: /etc/sidelock/peer, readOnly: true, subPath: x"},
-	{"secret", "statefulset", applicationFile, "image: web:", "volumeMounts: [{name: sidelock-peer, mountPath: /secret}]\n        image: web:"},
-	{"volumes", "deployment", podTemplateFile, "sizeLimit: 1Gi", ""},
+	{"native-sidecar", "deployment", sidecarFile, "restartPolicy: Always", ""},
+	{"flags", "deployment", sidecarFile, "SIDELOCK_ZONE", "SIDELOCK_ZONES"},
+	{"flags", "deployment", sidecarFile, "--drain-timeout", "--drain"},
+	{"probes", "deployment", sidecarFile, "port: 5627", "port: 5628"},
+	{"probes", "deployment", sidecarFile, "/readyz?fail_open=1", "/livez"},
+	{"probes", "deployment", sidecarFile, "stable=1&fail_open=1", "stable=1"},
+	{"probes", "deployment", sidecarFile, "stable=1&fail_open=1", "fail_open=1"},
+	{"probes", "proxy", proxyFile, "/readyz?fail_open=1", "/readyz"},
+	{"probes", "cronjob", cronJobFile, "path: /livez", "path: /readyz"},
+	{"probes", "cronjob", cronJobFile, "path: /readyz", "path: '/readyz?fail_open=1'"},
+	{"probes", "voters", votersFile, "stable=1", "stable=1&fail_open=1"},
+	{"leave", "deployment", sidecarFile, "preStop", "postStart"},
+	{"grace", "voters", votersFile, "--drain-timeout=0s", "--drain-timeout=25s"},
+	{"images", "deployment", sidecarFile, "sidelock:1.0.0", "sidelock:latest"},
+	{"images", "cronjob", cronJobFile, "image: nightly:1.0.0", "image: nightly"},
+	{"privileges", "deployment", sidecarFile, "drop: [ALL]", "drop: [NET_RAW]"},
+	{"privileges", "deployment", sidecarFile, "runAsUser: 65532", "runAsUser: 0"},
+	{"privileges", "proxy", proxyFile, "readOnlyRootFilesystem: true,", ""},
+	{"privileges", "voters", votersFile, "runAsNonRoot: true,", ""},
+	{"resources", "deployment", sidecarFile, "value: 358MiB", "value: 512MiB"},
+	{"resources", "deployment", sidecarFile, "memory: 512Mi", "cpu: 1"},
+	{"secret", "proxy", proxyFile, "secretName: web-sidelock", "secretName: other"},
+	{"secret", "deployment", sidecarFile, "secretName: web-sidelock", "secretName: web-sidelock, defaultMode: 0440"},
+	{"secret", "cronjob", cronJobFile, "readOnly: true", "readOnly: true, subPath: x"},
+	{"secret", "deployment", applicationFile, "{name: data, mountPath", "{name: sidelock-peer, mountPath"},
+	{"volumes", "deployment", sidecarFile, "sizeLimit: 1Gi", ""},
+	{"volumes", "deployment", sidecarFile, "--ephemeral,", ""},
+	{"volumes", "deployment", sidecarFile, "mountPath: /data", "mountPath: /var/lib/sidelock"},
 	{"volumes", "statefulset", statefulSetFile, "      name: sidelock-data", "      name: disk"},
-	{"volumes", "deployment", "deployment/ephemeral.yaml", `value: "true"`, `value: "false"`},
-	{"backups", "statefulset", statefulSetFile, `exclude-from-backup: "true"`, `exclude-from-backup: "false"`},
-	{"backups", "deployment", "sidecar/pod.yaml", "excludes: sidelock-data", "excludes: cache"},
-	{"api-stays-inside", "statefulset", podTemplateFile, "containerPort: 5627}", "containerPort: 5627}\n      - {name: api, containerPort: 5625}"},
-	{"api-stays-inside", "deployment", podTemplateFile, "- name: SIDELOCK_LOG_FORMAT", "- {name: SIDELOCK_API_ADDR, value: \":5625\"}\n      - name: SIDELOCK_LOG_FORMAT"},
-	{"api-stays-inside", "statefulset", "base/service.yaml", "port: 5626", "port: 5625"},
-	{"service", "statefulset", "base/service.yaml", "publishNotReadyAddresses: true", ""},
-	{"service", "deployment", "base/service.yaml", "clusterIP: None", ""},
-	{"service", "deployment", "base/service.yaml", "targetPort: 5626", "targetPort: peer"},
-	{"service", "cronjob", podTemplateFile, "(SERVICE):5626", "(SERVICE):5627"},
-	{"service", "statefulset", podTemplateFile, "value: web-sidelock", "value: web"},
-	{"mesh", "cronjob", "sidecar/job.yaml", `skip-outbound-ports: "5626"`, `skip-outbound-ports: "5627"`},
-	{"mesh", "statefulset", "sidecar/pod.yaml", `excludeInboundPorts: "5626,5627"`, `excludeInboundPorts: "5626"`},
-	{"policy", "statefulset", networkPolicyFile, "port: 5626", "port: 5625"},
-	{"policy", "statefulset", networkPolicyFile, "    - podSelector:\n        matchLabels:\n          sidelock-cluster: web", "    - namespaceSelector: {}"},
-	{"policy", "statefulset", networkPolicyFile, "matchLabels:\n          kubernetes.io/metadata.name: monitoring", "matchLabels: {} "},
-	{"policy", "statefulset", networkPolicyFile, "namespaceSelector:\n        matchLabels:\n          kubernetes.io/metadata.name: monitoring", "ipBlock: {cidr: 0.0.0.0/0} "},
-	{"budget", "deployment", "base/pdb.yaml", "maxUnavailable: 1", "maxUnavailable: 2"},
-	{"budget", "statefulset", "base/pdb.yaml", "sidelock-cluster: web", "sidelock-cluster: other"},
-	{"selectors", "statefulset", statefulSetFile, "name: web\n  volumeClaim", "name: other\n  volumeClaim"},
-	{"selectors", "monitored", "monitoring/podmonitor.yaml", "sidelock-cluster: web", "sidelock-cluster: other"},
-	{"selectors", "deployment", "base/service.yaml", "sidelock-role: auto", "sidelock-role: proxy"},
-	{"spread", "statefulset", podTemplateFile, "kubernetes.io/hostname", "kubernetes.io/os"},
-	{"spread", "deployment", podTemplateFile, "matchLabelKeys: [pod-template-hash]", ""},
-	{"first-start", "statefulset", statefulSetFile, "replicas: 3", "replicas: 2"},
-	{"first-start", "deployment", deploymentFile, "replicas: 3", "replicas: 6"},
-	{"first-start", "autoscaler", "autoscaler/autoscaler.yaml", "minReplicas: 3", "minReplicas: 2"},
-	{"first-start", "statefulset", statefulSetFile, "podManagementPolicy: Parallel", "podManagementPolicy: OrderedReady"},
-	{"rollout", "statefulset", statefulSetFile, "whenScaled: Retain", "whenScaled: Delete"},
+	{"volumes", "voters", votersFile, "fsGroup: 65532,", ""},
+	{"backups", "voters", votersFile, "velero.io/exclude-from-backup", "backup"},
+	{"backups", "deployment", recommendedFile, "excludes: sidelock-data", "excludes: cache"},
+	{"api-stays-inside", "deployment", sidecarFile, "containerPort: 5627", "containerPort: 5625"},
+	{"api-stays-inside", "deployment", sidecarFile, "[serve,", "[serve, '--api-addr=:5625',"},
+	{"api-stays-inside", "deployment", serviceFile, "port: 5626", "port: 5625"},
+	{"service", "deployment", serviceFile, "publishNotReadyAddresses: true", ""},
+	{"service", "deployment", serviceFile, "clusterIP: None", ""},
+	{"service", "deployment", serviceFile, "targetPort: 5626", "targetPort: peer"},
+	{"service", "cronjob", cronJobFile, "web-sidelock:5626", "web-sidelock:5627"},
+	{"service", "deployment", sidecarFile, "dns:web-sidelock", "dns:web"},
+	{"mesh", "cronjob", cronJobFile, "skip-outbound-ports", "skip-ports"},
+	{"mesh", "deployment", recommendedFile, "5626,5627", "5626"},
+	{"budget", "voters", votersFile, "\n  maxUnavailable: 1", "\n  maxUnavailable: 2"},
+	{"budget", "voters", votersFile, "1\n  selector:\n    matchLabels: {app:", "1\n  selector:\n    matchLabels: {other:"},
+	{"budget", "proxy", votersFile, "1\n  selector:\n    matchLabels: {app: web-sidelock",
+		"1\n  selector:\n    matchLabels: {sidelock-cluster: web"},
+	{"selectors", "statefulset", statefulSetFile, "matchLabels: {app: web}", "matchLabels: {app: other}"},
+	{"selectors", "deployment", podMonitorFile, "sidelock-cluster: web", "sidelock-cluster: other"},
+	{"selectors", "deployment", serviceFile, "sidelock-role: auto", "sidelock-role: proxy"},
+	{"spread", "voters", votersFile, "kubernetes.io/hostname", "kubernetes.io/os"},
+	{"spread", "deployment", recommendedFile, "matchLabelKeys: [pod-template-hash]", ""},
+	{"first-start", "voters", votersFile, "replicas: 3", "replicas: 2"},
+	{"first-start", "deployment", applicationFile, "replicas: 3", "replicas: 6"},
+	{"first-start", "statefulset", statefulSetFile, "Policy: Parallel", "Policy: OrderedReady"},
+	{"rollout", "voters", votersFile, "replicas: 3", "replicas: 3\n  persistentVolumeClaimRetentionPolicy: {whenScaled: Delete}"},
 	{"rollout", "statefulset", statefulSetFile, "maxUnavailable: 1", "maxUnavailable: 2"},
-	{"rollout", "deployment", deploymentFile, "maxUnavailable: 0", "maxUnavailable: 1"},
-	{"proxy", "cronjob", "cronjob/job.yaml", "value: proxy", "value: auto"},
-	{"cluster-name", "statefulset", podTemplateFile, "value: $(SERVICE)", "value: other"},
-	{"monitor", "monitored", "monitoring/podmonitor.yaml", "port: ops", "port: peer"},
+	{"rollout", "deployment", sidecarFile, "initialDelaySeconds: 10", "initialDelaySeconds: 5"},
+	{"rollout", "deployment", applicationFile, "replicas: 3", "replicas: 3\n  strategy: {type: Recreate}"},
+	{"proxy", "cronjob", cronJobFile, "--role=proxy", "--role=auto"},
+	{"cluster-name", "deployment", sidecarFile, "--cluster-name=web-sidelock", "--cluster-name=other"},
+	{"monitor", "deployment", podMonitorFile, "port: sidelock-ops", "port: ops"},
+	{"policy", "deployment", networkPolicyFile, "port: 5626", "port: 5625"},
+	{"policy", "deployment", networkPolicyFile, "    - podSelector:\n        matchLabels:\n          sidelock-cluster: web", "    - namespaceSelector: {}"},
+	{"policy", "deployment", networkPolicyFile, "matchLabels:\n          kubernetes.io/metadata.name: monitoring", "matchLabels: {} "},
+	{"policy", "deployment", networkPolicyFile, "namespaceSelector:\n        matchLabels:\n          kubernetes.io/metadata.name: monitoring", "ipBlock: {cidr: 0.0.0.0/0} "},
 }
 
 func TestRules_DetectViolations(t *testing.T) {
@@ -148,24 +195,21 @@ func TestRules_DetectViolations(t *testing.T) {
 // build builds the variant with the mutation applied.
 func (m mutation) build(t *testing.T) (*manifest, error) {
 	t.Helper()
-	files := extraFiles()
-	text, err := os.ReadFile(kubernetesDir + "/" + m.file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if !strings.Contains(string(text), m.old) {
+	files := variants[m.variant].files(t)
+	name := path.Base(m.file)
+	if !strings.Contains(files[name], m.old) {
 		t.Fatalf("%s has no %q any more", m.file, m.old)
 	}
-	files[m.file] = strings.Replace(string(text), m.old, m.new, 1)
-	return buildManifest(os.DirFS(kubernetesDir), m.variant, files)
+	files[name] = strings.Replace(files[name], m.old, m.new, 1)
+	return buildManifest(files)
 }
 
 func TestBuildManifest_InvalidSchema_Fails(t *testing.T) {
 	for _, s := range []mutation{
 		{"unknown field", "statefulset", statefulSetFile, "podManagementPolicy", "podManagement"},
 		{"other case", "statefulset", statefulSetFile, "serviceName", "servicename"},
-		{"wrong type", "deployment", deploymentFile, "replicas: 3", "replicas: three"},
-		{"unknown version", "cronjob", "cronjob/cronjob.yaml", "batch/v1", "batch/v2"},
+		{"wrong type", "deployment", applicationFile, "replicas: 3", "replicas: three"},
+		{"unknown version", "cronjob", cronJobFile, "batch/v1", "batch/v2"},
 	} {
 		if _, err := s.build(t); err == nil {
 			t.Errorf("%s: %q passes in %s", s.rule, s.new, s.file)
@@ -173,102 +217,37 @@ func TestBuildManifest_InvalidSchema_Fails(t *testing.T) {
 	}
 }
 
-// TestInitContainers_ListedAfterSidecar_KeepOrder checks that the application's init containers start after the
-// sidecar if they are listed as docs/operations/kubernetes.md describes.
-func TestInitContainers_ListedAfterSidecar_KeepOrder(t *testing.T) {
-	m, err := mutation{"", "statefulset", applicationFile, "      containers:\n",
-		"      initContainers:\n      - name: sidelock\n      - {name: migrate, image: web}\n      containers:\n"}.build(t)
+func TestRules_Proxy_AllowsOneReplicaAndRecreate(t *testing.T) {
+	m, err := mutation{"", "proxy", applicationFile, "replicas: 3", "replicas: 1\n  strategy: {type: Recreate}"}.build(t)
 	if err != nil {
 		t.Fatal(err)
 	}
-	var names []string
-	for _, c := range m.workloads()[0].podTemplate.Spec.InitContainers {
-		names = append(names, c.Name)
-	}
-	if !slices.Equal(names, []string{"sidelock", "migrate"}) {
-		t.Errorf("they start in this order: %v", names)
+	for _, violation := range checkAllRules(m, loadServerFacts(t)) {
+		t.Error(violation)
 	}
 }
 
-// buildStagingOverlay builds an overlay for a staging environment that shares a namespace with production.
-func buildStagingOverlay(t *testing.T, more, resources string) *manifest {
-	t.Helper()
-	m, err := buildManifest(os.DirFS(kubernetesDir), "staging", map[string]string{"base/peer.secret": testSecret,
-		"staging/kustomization.yaml": "namePrefix: staging-\n" + more + "resources: [" + resources + "]\n"})
-	if err != nil {
-		t.Fatal(resources, err)
-	}
-	return m
-}
-
-func TestNamePrefix_EachVariant_FormsSeparateCluster(t *testing.T) {
-	for _, resources := range []string{"../statefulset", "../deployment, ../cronjob"} {
-		m := buildStagingOverlay(t, "", resources)
-		for _, w := range m.workloads() {
-			if join := w.flagValue("join"); join != "dns:"+m.services[0].Name+":5626" {
-				t.Errorf("%s joins %s, and the service is %s", w.name, join, m.services[0].Name)
+// Removing the sidecar, its volumes and its labels from the patched Deployment must restore all original objects.
+func TestPatch_ExistingWorkloads_OnlyAddsSidecarToNamedOne(t *testing.T) {
+	for _, application := range []string{applicationFile, "testdata/customized.yaml"} {
+		resources := []string{application, unrelatedFile}
+		want := variant{resources: resources}.build(t)
+		for _, patch := range []string{sidecarFile, proxyFile} {
+			got := variant{resources, []string{patch}}.build(t)
+			pod := &got.deployments[0].Spec.Template
+			if first := pod.Spec.InitContainers[0].Name; first != "sidelock" {
+				t.Fatalf("%s: the first init container is %s, want sidelock", patch, first)
 			}
-			if name := w.flagValue("cluster-name"); name != "staging-web-sidelock" {
-				t.Errorf("%s is in the cluster %s", w.name, name)
+			pod.Spec.InitContainers = pod.Spec.InitContainers[1:]
+			pod.Spec.Volumes = slices.DeleteFunc(pod.Spec.Volumes, func(v corev1.Volume) bool {
+				return strings.HasPrefix(v.Name, "sidelock-")
+			})
+			delete(pod.Labels, "sidelock-cluster")
+			delete(pod.Labels, "sidelock-role")
+			if !reflect.DeepEqual(got, want) {
+				t.Errorf("%s changes %s:\ngot  %+v\nwant %+v", patch, application, got, want)
 			}
 		}
-	}
-}
-
-// Kubernetes does not evict a pod that is selected by two disruption budgets.
-func TestOverlay_FromDocs_SelectsOnlyOwnPods(t *testing.T) {
-	const labels = "labels: [{pairs: {sidelock-cluster: staging}, includeSelectors: true}]\n"
-	const page = "../../docs/operations/kubernetes.md"
-	if !strings.Contains(readFile(t, page), labels) {
-		t.Errorf("%s has a different overlay", page)
-	}
-	production := buildVariant(t, "statefulset").workloads()[0].podTemplate.Labels
-	m := buildStagingOverlay(t, labels, "../statefulset")
-	own := m.workloads()[0].podTemplate.Labels
-	for _, r := range rules() {
-		if r.name == "budget" || r.name == "selectors" || r.name == "service" || r.name == "policy" || r.name == "spread" {
-			r.check(m, loadServerFacts(t), t.Errorf)
-		}
-	}
-	if s := m.disruptionBudgets[0].Spec.Selector; selectorMatches(s, production) || !selectorMatches(s, own) {
-		t.Errorf("the disruption budget selects %v", s)
-	}
-}
-
-func TestApplication_TaggedImage_KeepsTag(t *testing.T) {
-	m, err := mutation{"", "deployment", applicationFile, "image: web:1.0.0", "image: web:2.3.4"}.build(t)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if image := m.workloads()[0].podTemplate.Spec.Containers[0].Image; image != "web:2.3.4" {
-		t.Errorf("the image is %s", image)
-	}
-}
-
-func TestSidecar_ExistingDeployment_PreservesPodSpec(t *testing.T) {
-	const shop = `{apiVersion: apps/v1, kind: Deployment, metadata: {name: shop}, spec: {selector: {matchLabels: {app: shop}}, template: {metadata: {labels: {app: shop}},
-		spec: {securityContext: {runAsUser: 0}, initContainers: [{name: migrate, image: shop}], containers: [{name: shop, image: shop}], volumes: [{name: data, emptyDir: {}}]}}}}`
-	m, err := buildManifest(os.DirFS(kubernetesDir), "shop", map[string]string{
-		"shop/kustomization.yaml": "apiVersion: kustomize.config.k8s.io/v1beta1\nkind: Kustomization\nresources: [shop.yaml]\ncomponents: [../sidecar]\n",
-		"shop/shop.yaml":          shop,
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	pod := m.workloads()[0].podTemplate.Spec
-	var names []string
-	for _, c := range append(pod.InitContainers, pod.Containers...) {
-		names = append(names, c.Name)
-	}
-	for _, v := range pod.Volumes {
-		names = append(names, v.Name)
-	}
-	if want := []string{"migrate", "sidelock", "shop", "data", "sidelock-peer", "sidelock-data"}; !slices.Equal(names,
-		want) {
-		t.Errorf("the pod has %q, want %q", names, want)
-	}
-	if s := pod.SecurityContext; s.RunAsNonRoot != nil || *s.RunAsUser != 0 {
-		t.Errorf("the application may no longer run as root: %+v", s)
 	}
 }
 

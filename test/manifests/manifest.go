@@ -4,13 +4,11 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"io/fs"
 	"path"
 	"sync"
 
 	monitoringv1 "github.com/prometheus-operator/prometheus-operator/pkg/apis/monitoring/v1"
 	appsv1 "k8s.io/api/apps/v1"
-	autoscalingv2 "k8s.io/api/autoscaling/v2"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
@@ -33,7 +31,6 @@ type manifest struct {
 	secrets           []corev1.Secret
 	networkPolicies   []networkingv1.NetworkPolicy
 	disruptionBudgets []policyv1.PodDisruptionBudget
-	autoscalers       []autoscalingv2.HorizontalPodAutoscaler
 	podMonitors       []monitoringv1.PodMonitor
 	serviceMonitors   []monitoringv1.ServiceMonitor
 
@@ -57,30 +54,21 @@ func (m *manifest) secretData(name string) map[string][]byte {
 // kustomizeMu serializes calls to kustomize, which uses global variables.
 var kustomizeMu sync.Mutex
 
-// buildManifest runs kustomize on the directory variant of src. The files in overrides add to or replace those in
-// src.
-func buildManifest(src fs.FS, variant string, overrides map[string]string) (*manifest, error) {
+// buildManifest runs kustomize on a directory with the given files.
+func buildManifest(files map[string]string) (*manifest, error) {
 	kustomizeMu.Lock()
 	defer kustomizeMu.Unlock()
 	disk := filesys.MakeFsInMemory()
-	err := fs.WalkDir(src, ".", func(p string, d fs.DirEntry, err error) error {
-		if err != nil || d.IsDir() {
-			return err
+	for name, text := range files {
+		if err := disk.WriteFile(path.Join("/", name), []byte(text)); err != nil {
+			return nil, err
 		}
-		text, err := fs.ReadFile(src, p)
-		return errors.Join(err, disk.WriteFile(path.Join("/", p), text))
-	})
-	for p, text := range overrides {
-		err = errors.Join(err, disk.WriteFile(path.Join("/", p), []byte(text)))
 	}
+	resources, err := krusty.MakeKustomizer(krusty.MakeDefaultOptions()).Run(disk, "/")
 	if err != nil {
 		return nil, err
 	}
-	resources, err := krusty.MakeKustomizer(krusty.MakeDefaultOptions()).Run(disk, path.Join("/", variant))
-	if err != nil {
-		return nil, err
-	}
-	m := &manifest{peerSecretName: "sidelock-peer"}
+	m := &manifest{peerSecretName: "web-sidelock"}
 	for _, r := range resources.Resources() {
 		text, err := r.AsYAML()
 		if err != nil {
@@ -114,8 +102,6 @@ func (m *manifest) addObject(text []byte) error {
 		return decodeStrictAndAppend(&m.networkPolicies, text)
 	case "policy/v1 PodDisruptionBudget":
 		return decodeStrictAndAppend(&m.disruptionBudgets, text)
-	case "autoscaling/v2 HorizontalPodAutoscaler":
-		return decodeStrictAndAppend(&m.autoscalers, text)
 	case "monitoring.coreos.com/v1 PodMonitor":
 		return decodeStrictAndAppend(&m.podMonitors, text)
 	case "monitoring.coreos.com/v1 ServiceMonitor":

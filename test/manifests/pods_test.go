@@ -4,14 +4,14 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 )
 
-// pod simulates one pod of a workload by running its sidecar with the container's arguments and environment. A
+// pod simulates one pod of a workload by running its sidecar with the container's settings as variables. A
 // loopback address replaces the pod network, a directory replaces each volume, and a file replaces the DNS name of
 // the headless Service.
 type pod struct {
@@ -29,9 +29,14 @@ type cluster struct {
 	objects *manifest // provides the Secrets
 }
 
-// newCluster returns a cluster that has the peer secret of the kustomize variants.
+// newCluster returns a cluster that has the peer secret and the Service for deploy/kubernetes.
 func newCluster(t *testing.T) *cluster {
-	return &cluster{t: t, dir: t.TempDir(), objects: buildVariant(t, "statefulset")}
+	t.Helper()
+	dir, err := os.MkdirTemp(filepath.Dir(binaryPath), "") // t.TempDir is too long for the admin socket's path
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &cluster{t: t, dir: dir, objects: buildVariant(t, "voters")}
 }
 
 // names returns the path of the file that replaces the DNS name of the headless Service.
@@ -50,7 +55,7 @@ func (c *cluster) start(w workload) (pods []*pod) {
 	}
 	writeFile(c.t, c.names(), strings.Join(c.members, "\n")+"\n")
 	for _, p := range pods {
-		p.process = startProcess(c.t, w.sidecar().Args, p.env)
+		p.process = startProcess(c.t, []string{"serve"}, p.env)
 	}
 	for _, p := range pods {
 		p.ops = p.awaitOpsAddr()
@@ -100,9 +105,12 @@ func (c *cluster) variables(w workload, name, peer string) []string {
 // probeStatus runs the named probe and returns the status code that the kubelet would see.
 func (p *pod) probeStatus(which string) int {
 	c := p.w.sidecar()
-	probe := map[string]string{"startup": c.StartupProbe.HTTPGet.Path, "readiness": c.ReadinessProbe.HTTPGet.Path,
-		"liveness": c.LivenessProbe.HTTPGet.Path}
-	return getStatus(p.ops, probe[which])
+	probe := map[string]*corev1.Probe{"startup": c.StartupProbe, "readiness": c.ReadinessProbe,
+		"liveness": c.LivenessProbe}[which]
+	if probe == nil {
+		return 200 // the kubelet treats a missing probe as successful
+	}
+	return getStatus(p.ops, probe.HTTPGet.Path)
 }
 
 // awaitStarted waits until the kubelet would start the pod's application.
@@ -117,10 +125,14 @@ func (p *pod) awaitStarted() {
 	p.wantNoWarningOfSettings()
 }
 
-// gracePeriod returns how much of the termination grace period remains for the sidecar if the application takes
-// appStopTimeout to exit.
-func (p *pod) gracePeriod() time.Duration {
-	return time.Duration(*p.w.podTemplate.Spec.TerminationGracePeriodSeconds)*time.Second - appStopTimeout
+// terminate runs the sidecar's preStop hook, if it has one, and then stops the sidecar.
+func (p *pod) terminate() {
+	p.t.Helper()
+	if l := p.w.sidecar().Lifecycle; l != nil {
+		startProcess(p.t, l.PreStop.Exec.Command[1:], append([]string{"SIDELOCK_SERVER=http://" + p.api()}, p.env...)).
+			wantExit(exitTimeout, 0)
+	}
+	p.stop(p.w.gracePeriod())
 }
 
 // TestPods_StartedInParallel_BootstrapCluster starts all replicas in parallel, as a StatefulSet or a Deployment does.
@@ -144,17 +156,17 @@ func TestPods_StartedInParallel_BootstrapCluster(t *testing.T) {
 			if code := getStatus(pods[0].ops, "/v1/locks"); code != 404 {
 				t.Errorf("an API request to --ops-addr returned %d", code)
 			}
-			pods[0].stop(pods[0].gracePeriod())
+			pods[0].terminate()
 		})
 	}
 }
 
-// TestCronJob_RunsUnderLock_SidecarExits runs the CronJob's pod against the StatefulSet's cluster. The job's command
+// TestCronJob_RunsUnderLock_SidecarExits runs the CronJob's pod against the dedicated voters. The job's command
 // acquires the lock through its sidecar, which is a proxy, and the sidecar must exit promptly once the job is done.
 func TestCronJob_RunsUnderLock_SidecarExits(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	c.start(buildVariant(t, "statefulset").workloads()[0])
+	c.start(buildVariant(t, "voters").workloads()[0])
 	w := buildVariant(t, "cronjob").workloads()[0]
 	proxy := c.start(w)[0]
 	proxy.awaitStarted()
@@ -168,19 +180,31 @@ func TestCronJob_RunsUnderLock_SidecarExits(t *testing.T) {
 	if out := done.log.String(); !strings.Contains(out, "token 1") {
 		t.Errorf("the job printed %q, want its fencing token", out)
 	}
-	proxy.stop(proxy.gracePeriod())
+	proxy.terminate()
 }
+
+func TestPods_Proxy_JoinsDedicatedVoters(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	workloads := buildVariant(t, "proxy").workloads()
+	c.start(workloads[0])
+	proxy := c.start(workloads[1])[0]
+	proxy.awaitStarted()
+	startProcess(t, []string{"run", "nightly", "--server", proxy.api(), "--", "true"}, []string{"PATH=" + os.Getenv("PATH")}).
+		wantExit(startupTimeout, 0)
+	proxy.terminate()
+}
+
+var apiAddrRE = regexp.MustCompile(`serving the API"?[, ]+"?addr(?:=|":")([^"\s]+)`)
 
 // api returns the address on which the pod's sidecar serves the API.
 func (p *pod) api() string {
 	p.t.Helper()
-	const before = `"msg":"serving the API","addr":"`
-	_, after, ok := strings.Cut(p.log.String(), before)
-	if !ok {
+	m := apiAddrRE.FindStringSubmatch(p.log.String())
+	if m == nil {
 		p.t.Fatal("the log does not say where the API is")
 	}
-	addr, _, _ := strings.Cut(after, `"`)
-	return addr
+	return m[1]
 }
 
 // TestServe_RequiredSettingMissing_Fails checks that the settings that the variants provide are in fact required.
@@ -198,7 +222,7 @@ func TestServe_RequiredSettingMissing_Fails(t *testing.T) {
 		if flag == "peer-secret-file" { // not required on loopback
 			env = append(env, envForFlag("peer-addr")+"=:0")
 		}
-		p := startProcess(t, w.sidecar().Args, env)
+		p := startProcess(t, []string{"serve"}, env)
 		p.wantExit(exitTimeout, 2)
 		if !strings.Contains(p.log.String(), "--"+flag) {
 			t.Errorf("the log does not mention the missing flag --%s: %s", flag, p.log)
@@ -215,13 +239,13 @@ func TestRecoverPod_OneVolume_RestoresCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := newCluster(t)
-	w := buildVariant(t, "statefulset").workloads()[0]
+	w := buildVariant(t, "voters").workloads()[0]
 	pods := c.start(w)
 	for _, p := range pods {
 		p.awaitStarted()
 	}
 	for _, p := range pods {
-		p.stop(p.gracePeriod())
+		p.terminate()
 	}
 	r := recoverers[0].Spec
 	if claim := w.volumeClaims[0].Name + "-" + w.name + "-0"; r.Volumes[0].PersistentVolumeClaim.ClaimName != claim ||
@@ -234,8 +258,8 @@ func TestRecoverPod_OneVolume_RestoresCluster(t *testing.T) {
 		args := strings.Fields(strings.Replace(onVolume.Replace(strings.Join(r.Containers[0].Args, " ")), "--show", word, 1))
 		startProcess(t, args, nil).wantExit(exitTimeout, 0)
 	}
-	survivor := startProcess(t, w.sidecar().Args, pods[0].env)
+	survivor := startProcess(t, []string{"serve"}, pods[0].env)
 	ops := survivor.awaitOpsAddr()
 	survivor.waitUntil("it serves alone", func() bool { return getStatus(ops, "/readyz?quorum=1") == 200 })
-	survivor.stop(pods[0].gracePeriod())
+	survivor.stop(w.gracePeriod())
 }

@@ -22,13 +22,13 @@ type rule struct {
 func rules() []rule {
 	return []rule{
 		{"native-sidecar", perWorkload(checkNativeSidecar)},
-		{"flags", checkEnvMatchesFlags},
+		{"flags", checkSettings},
 		{"probes", perWorkload(checkProbes)},
 		{"grace", checkGracePeriod},
 		{"images", perWorkload(checkImageVersionTags)},
 		{"privileges", perWorkload(checkPrivileges)},
 		{"resources", perWorkload(checkResources)},
-		{"service-links", perWorkload(checkServiceLinksDisabled)},
+		{"leave", perWorkload(checkLeaveHook)},
 		{"secret", checkPeerSecret},
 		{"volumes", checkDataDirVolume},
 		{"backups", perWorkload(checkDataDirExcludedFromBackups)},

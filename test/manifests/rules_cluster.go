@@ -42,8 +42,8 @@ func checkPeerSecret(m *manifest, _ serverFacts, errorf reportFunc) {
 		case source.SecretName != m.peerSecretName:
 			errorf("%s: the Secret is named %s, want the fixed name %s, which all workloads share", w.name, source.SecretName,
 				m.peerSecretName)
-		case source.DefaultMode == nil || *source.DefaultMode&0o337 != 0:
-			errorf("%s: the peer secret's file mode must be at most 0440", w.name)
+		case !w.hasFSGroup() && source.DefaultMode != nil && *source.DefaultMode&0o004 == 0:
+			errorf("%s: without fsGroup, the sidecar cannot read a secret with mode %#o", w.name, *source.DefaultMode)
 		}
 		for _, c := range w.podTemplate.Spec.Containers {
 			if _, too := findMount(c, file); !w.isCentral() && (too || mountsVolume(c, mounted.Name)) {
@@ -51,10 +51,15 @@ func checkPeerSecret(m *manifest, _ serverFacts, errorf reportFunc) {
 			}
 		}
 		key := strings.TrimPrefix(file, mounted.MountPath+"/")
-		if w.kind != "CronJob" && len(m.secretData(source.SecretName)[key]) == 0 {
+		if len(m.secretData(source.SecretName)[key]) == 0 {
 			errorf("%s: key %s is missing from Secret %s", w.name, key, source.SecretName)
 		}
 	}
+}
+
+func (w workload) hasFSGroup() bool {
+	s := w.podTemplate.Spec.SecurityContext
+	return s != nil && s.FSGroup != nil
 }
 
 func mountsVolume(c corev1.Container, name string) bool {
@@ -80,7 +85,10 @@ func checkDataDirVolume(m *manifest, _ serverFacts, errorf reportFunc) {
 		if dir := w.volume(mounted.Name).EmptyDir; !persistent && (dir == nil || dir.SizeLimit == nil) {
 			errorf("%s: the volume of --data-dir is neither a PersistentVolumeClaim nor an emptyDir with a sizeLimit", w.name)
 		}
-		if ephemeral := w.flagValue("ephemeral") == "true"; ephemeral == persistent {
+		if persistent && !w.hasFSGroup() {
+			errorf("%s: without fsGroup, the sidecar cannot write to its PersistentVolumeClaim", w.name)
+		}
+		if ephemeral := w.isEphemeral(); ephemeral == persistent {
 			errorf("%s: --ephemeral is %v and persistent storage is %v, want exactly one of them", w.name, ephemeral, persistent)
 		}
 	}
@@ -142,9 +150,8 @@ func (m *manifest) hasSecureAPI() bool {
 func checkHeadlessJoinService(m *manifest, _ serverFacts, errorf reportFunc) {
 	for _, w := range m.workloads() {
 		name, port, _ := strings.Cut(strings.TrimPrefix(w.flagValue("join"), "dns:"), ":")
-		if port != strconv.Itoa(peerPort) || addrPort(w.flagValue("peer-addr")) != peerPort ||
-			namedPort(w.sidecar(), "peer") != peerPort {
-			errorf("%s: --join, --peer-addr and the container's peer port must all use port %d", w.name, peerPort)
+		if port != strconv.Itoa(peerPort) || addrPort(w.flagValue("peer-addr")) != peerPort {
+			errorf("%s: --join and --peer-addr must both use port %d", w.name, peerPort)
 		}
 		if !w.canBeMember() {
 			continue
@@ -165,8 +172,8 @@ func checkHeadlessJoinService(m *manifest, _ serverFacts, errorf reportFunc) {
 // checkNetworkPolicy checks that ingress is allowed only from the cluster's sidecars and from Prometheus. An API
 // with TLS and API keys may be open to everyone.
 func checkNetworkPolicy(m *manifest, _ serverFacts, errorf reportFunc) {
-	if len(m.networkPolicies) == 0 && len(m.services) == 0 {
-		return // a job relies on the NetworkPolicy and Service of an existing cluster
+	if len(m.networkPolicies) == 0 && !m.hasSecureAPI() {
+		return // only the chart's central mode must have a policy
 	}
 	if len(m.networkPolicies) != 1 {
 		errorf("%d NetworkPolicies, want one", len(m.networkPolicies))
@@ -204,7 +211,8 @@ func allowsOnlyOneNamespace(from []networkingv1.NetworkPolicyPeer) bool {
 		from[0].NamespaceSelector.MatchLabels["kubernetes.io/metadata.name"] != ""
 }
 
-// checkDisruptionBudget checks that only one pod can be evicted at a time.
+// checkDisruptionBudget checks that only one pod can be evicted at a time. Only dedicated voters must have a
+// budget. Kubernetes never evicts a pod that has two.
 func checkDisruptionBudget(m *manifest, _ serverFacts, errorf reportFunc) {
 	for _, w := range m.workloads() {
 		count := 0
@@ -217,7 +225,7 @@ func checkDisruptionBudget(m *manifest, _ serverFacts, errorf reportFunc) {
 				}
 			}
 		}
-		if w.kind != "CronJob" && count != 1 {
+		if count > 1 || count == 0 && w.isCentral() {
 			errorf("%s: %d PodDisruptionBudgets, want one", w.name, count)
 		}
 	}
@@ -256,34 +264,41 @@ func checkSelectors(m *manifest, _ serverFacts, errorf reportFunc) {
 func checkBootstrapPodCount(m *manifest, _ serverFacts, errorf reportFunc) {
 	for _, w := range m.workloads() {
 		size, err := strconv.Atoi(w.flagValue("bootstrap-expect"))
-		if err != nil || w.canBeMember() && (size > w.replicas || size*2 <= w.replicas) {
+		if w.canBeMember() && (err != nil || size > w.replicas || size*2 <= w.replicas) {
 			errorf("%s: --bootstrap-expect is %q for %d replicas", w.name, w.flagValue("bootstrap-expect"), w.replicas)
 		}
 	}
 	for _, s := range m.statefulSets {
-		if s.Spec.PodManagementPolicy != "Parallel" {
+		if (workload{podTemplate: s.Spec.Template}).canBeMember() && s.Spec.PodManagementPolicy != "Parallel" {
 			errorf("%s: podManagementPolicy must be Parallel, or the first pod waits forever for the others", s.Name)
 		}
 	}
 }
 
-// checkRollout checks that a rolling update replaces one pod at a time and pauses after each. Without persistent
-// volumes, the new pod must start before the old one stops.
+// checkRollout checks that voting pods are replaced by a rolling update that pauses after each new pod. A StatefulSet
+// must also replace one pod at a time and retain its volumes. Proxies may use any strategy.
 func checkRollout(m *manifest, _ serverFacts, errorf reportFunc) {
 	for _, s := range m.statefulSets {
+		if !(workload{podTemplate: s.Spec.Template}).canBeMember() {
+			continue
+		}
 		u := s.Spec.UpdateStrategy.RollingUpdate
 		if s.Spec.MinReadySeconds < minReadySeconds || u == nil || u.MaxUnavailable == nil || u.MaxUnavailable.IntValue() != 1 {
 			errorf("%s: a rolling update needs maxUnavailable 1 and a long enough minReadySeconds", s.Name)
 		}
-		if p := s.Spec.PersistentVolumeClaimRetentionPolicy; p == nil || p.WhenScaled != "Retain" ||
-			p.WhenDeleted != "Retain" {
+		if p := s.Spec.PersistentVolumeClaimRetentionPolicy; p != nil && (p.WhenScaled == "Delete" ||
+			p.WhenDeleted == "Delete") {
 			errorf("%s: PersistentVolumeClaims must be retained, because they hold the Raft state", s.Name)
 		}
 	}
 	for _, d := range m.deployments {
-		u := d.Spec.Strategy.RollingUpdate
-		if d.Spec.MinReadySeconds < minReadySeconds || u == nil || fmt.Sprint(u.MaxSurge, u.MaxUnavailable) != "1 0" {
-			errorf("%s: a rolling update needs maxSurge 1, maxUnavailable 0 and a long enough minReadySeconds", d.Name)
+		w := workload{podTemplate: d.Spec.Template}
+		pause := d.Spec.MinReadySeconds
+		if probe := w.sidecar().ReadinessProbe; probe != nil {
+			pause = max(pause, probe.InitialDelaySeconds)
+		}
+		if w.canBeMember() && (pause < minReadySeconds || d.Spec.Strategy.Type == "Recreate") {
+			errorf("%s: want a rolling update with a long enough minReadySeconds or readiness delay", d.Name)
 		}
 	}
 }
@@ -292,12 +307,11 @@ func checkRollout(m *manifest, _ serverFacts, errorf reportFunc) {
 // Replacing a voter takes 5 seconds, and the rest is a margin.
 const minReadySeconds = 10
 
-// checkJobIsProxy checks that the sidecar of a job is a proxy, so that it never votes, and that other sidecars are
-// not.
+// checkJobIsProxy checks that the sidecar of a job is a proxy, so that it never votes.
 func checkJobIsProxy(m *manifest, _ serverFacts, errorf reportFunc) {
 	for _, w := range m.workloads() {
-		if job := w.kind == "CronJob"; job == w.canBeMember() {
-			errorf("%s: --role is %q, want proxy for CronJobs and only for them", w.name, w.flagValue("role"))
+		if w.kind == "CronJob" && w.canBeMember() {
+			errorf("%s: --role is %q, want proxy for CronJobs", w.name, w.flagValue("role"))
 		}
 	}
 }
@@ -313,7 +327,7 @@ func checkClusterName(w workload, errorf reportFunc) {
 func checkMeshExclusions(w workload, errorf reportFunc) {
 	own := fmt.Sprint(peerPort)
 	inbound := fmt.Sprintf("%d,%d", peerPort, opsPort)
-	if w.isCentral() {
+	if w.hasSecureAPI() {
 		inbound = fmt.Sprintf("%d,%s", apiPort, inbound)
 	}
 	for name, want := range map[string]string{

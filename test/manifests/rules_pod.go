@@ -1,6 +1,7 @@
 package manifests
 
 import (
+	"cmp"
 	"path"
 	"slices"
 	"strconv"
@@ -26,21 +27,23 @@ func checkNativeSidecar(w workload, errorf reportFunc) {
 	}
 }
 
-// checkEnvMatchesFlags checks that each environment variable corresponds to a flag of serve. At run time, an unknown
-// variable would only log a warning. SIDELOCK_SERVER is for the commands that operators run in the container.
-func checkEnvMatchesFlags(m *manifest, f serverFacts, errorf reportFunc) {
+// checkSettings checks that each argument and environment variable corresponds to a flag of serve. At run time, an
+// unknown variable would only log a warning. SIDELOCK_SERVER is for the commands that run in the container.
+func checkSettings(m *manifest, f serverFacts, errorf reportFunc) {
 	for _, w := range m.workloads() {
-		if args := w.sidecar().Args; len(args) != 1 || args[0] != "serve" {
-			errorf(
-				"%s: args = %v, want [serve]; use environment variables, because kustomize cannot merge argument lists",
-				w.name, args)
+		for i, arg := range w.sidecar().Args {
+			name, _, _ := strings.Cut(arg, "=")
+			flag, isFlag := strings.CutPrefix(name, "--")
+			if i == 0 && arg != "serve" || i > 0 && (!isFlag || !f.serveFlags[flag]) {
+				errorf("%s: unexpected argument %s, want serve and its flags", w.name, arg)
+			}
 		}
 		for _, e := range w.sidecar().Env {
 			ours := strings.HasPrefix(e.Name, "SIDELOCK_")
 			if ours && e.Name != "SIDELOCK_SERVER" && !f.serveFlags[flagForEnv(e.Name)] {
 				errorf("%s: %s does not correspond to a flag of sidelock serve", w.name, e.Name)
 			}
-			if !ours && e.Name != "GOMEMLIMIT" && e.Name != "SERVICE" {
+			if !ours && e.Name != "GOMEMLIMIT" {
 				errorf("%s: unexpected environment variable %s in the sidecar", w.name, e.Name)
 			}
 		}
@@ -49,19 +52,33 @@ func checkEnvMatchesFlags(m *manifest, f serverFacts, errorf reportFunc) {
 
 // checkProbes checks that the probes target --ops-addr. The startup probe lets the application start as soon as it
 // can acquire locks. The readiness probe also makes a rolling update wait for the other voters.
+// Both fail open, except in jobs and on voters with volumes.
 func checkProbes(w workload, errorf reportFunc) {
 	c := w.sidecar()
+	startup, readiness := "/readyz", "/readyz?stable=1"
+	if w.isEphemeral() && w.kind != "CronJob" {
+		startup += "?fail_open=1"
+		readiness += "&fail_open=1"
+	}
 	for _, p := range []struct {
 		what, path string
 		probe      *corev1.Probe
-	}{{"startup", "/readyz", c.StartupProbe}, {"readiness", "/readyz?stable=1", c.ReadinessProbe},
-		{"liveness", "/livez", c.LivenessProbe}} {
+		optional   bool
+	}{
+		{"startup", startup, c.StartupProbe, false},
+		{"readiness", readiness, c.ReadinessProbe, !w.canBeMember()},
+		{"liveness", "/livez", c.LivenessProbe, false},
+	} {
+		if p.probe == nil && p.optional {
+			continue
+		}
 		if p.probe == nil || p.probe.HTTPGet == nil {
 			errorf("%s: no %s probe", w.name, p.what)
 			continue
 		}
 		get := p.probe.HTTPGet
-		if get.Path != p.path || namedPort(c, get.Port.StrVal) != addrPort(w.flagValue("ops-addr")) || get.Host != "" {
+		port := cmp.Or(int(get.Port.IntVal), namedPort(c, get.Port.StrVal))
+		if get.Path != p.path || port != addrPort(w.flagValue("ops-addr")) || get.Host != "" {
 			errorf("%s: the %s probe requests %s on port %s, want %s on the port of --ops-addr %s", w.name, p.what, get.Path,
 				get.Port.String(), p.path, w.flagValue("ops-addr"))
 		}
@@ -87,13 +104,20 @@ func addrPort(addr string) int {
 	return port
 }
 
-// appStopTimeout is how long the kubelet waits by default for an application to exit. The sidecar is not signaled
-// until the application has exited.
-const appStopTimeout = 30 * time.Second
+// gracePeriod returns the termination grace period of the workload's pods.
+func (w workload) gracePeriod() time.Duration {
+	if s := w.podTemplate.Spec.TerminationGracePeriodSeconds; s != nil {
+		return time.Duration(*s) * time.Second
+	}
+	return corev1.DefaultTerminationGracePeriodSeconds * time.Second
+}
 
-// checkGracePeriod checks that the termination grace period covers appStopTimeout plus the sidecar's entire shutdown.
+// checkGracePeriod checks that the termination grace period of a dedicated pod covers the node's entire shutdown.
 func checkGracePeriod(m *manifest, f serverFacts, errorf reportFunc) {
 	for _, w := range m.workloads() {
+		if !w.isCentral() {
+			continue
+		}
 		drain := f.drainTimeout
 		if s := w.flagValue("drain-timeout"); s != "" {
 			var err error
@@ -101,11 +125,7 @@ func checkGracePeriod(m *manifest, f serverFacts, errorf reportFunc) {
 				errorf("%s: --drain-timeout: %v", w.name, err)
 			}
 		}
-		need := drain + f.leaveTimeout + f.closeTimeout
-		if !w.isCentral() {
-			need += appStopTimeout
-		}
-		if s := w.podTemplate.Spec.TerminationGracePeriodSeconds; s == nil || time.Duration(*s)*time.Second < need {
+		if need := drain + f.leaveTimeout + f.closeTimeout; w.gracePeriod() < need {
 			errorf("%s: terminationGracePeriodSeconds is less than %s", w.name, need)
 		}
 	}
@@ -121,18 +141,16 @@ func checkImageVersionTags(w workload, errorf reportFunc) {
 	}
 }
 
-// checkPrivileges checks that no container runs as root or has more privileges than it needs.
+// checkPrivileges checks that the sidecar neither runs as root nor has more privileges than it needs.
 func checkPrivileges(w workload, errorf reportFunc) {
-	for _, c := range w.containers() {
-		s := c.SecurityContext
-		if s == nil || s.AllowPrivilegeEscalation == nil || *s.AllowPrivilegeEscalation || s.ReadOnlyRootFilesystem == nil ||
-			!*s.ReadOnlyRootFilesystem ||
-			s.Capabilities == nil || len(s.Capabilities.Drop) != 1 || s.Capabilities.Drop[0] != "ALL" ||
-			len(s.Capabilities.Add) > 0 ||
-			s.RunAsNonRoot == nil || !*s.RunAsNonRoot || s.RunAsUser == nil || *s.RunAsUser == 0 || s.SeccompProfile == nil ||
-			s.SeccompProfile.Type != corev1.SeccompProfileTypeRuntimeDefault {
-			errorf("%s: %s has more privileges than it needs", w.name, c.Name)
-		}
+	s := w.sidecar().SecurityContext
+	if s == nil || s.AllowPrivilegeEscalation == nil || *s.AllowPrivilegeEscalation || s.ReadOnlyRootFilesystem == nil ||
+		!*s.ReadOnlyRootFilesystem ||
+		s.Capabilities == nil || len(s.Capabilities.Drop) != 1 || s.Capabilities.Drop[0] != "ALL" ||
+		len(s.Capabilities.Add) > 0 ||
+		s.RunAsNonRoot == nil || !*s.RunAsNonRoot || s.RunAsUser == nil || *s.RunAsUser == 0 || s.SeccompProfile == nil ||
+		s.SeccompProfile.Type != corev1.SeccompProfileTypeRuntimeDefault {
+		errorf("%s: the sidecar has more privileges than it needs", w.name)
 	}
 }
 
@@ -154,19 +172,30 @@ func checkResources(w workload, errorf reportFunc) {
 	}
 }
 
-func checkServiceLinksDisabled(w workload, errorf reportFunc) {
-	if on := w.podTemplate.Spec.EnableServiceLinks; on == nil || *on {
-		errorf("%s: enableServiceLinks must be false, or Kubernetes injects environment variables for Services", w.name)
+// checkLeaveHook checks that an ephemeral voter starts to give up its vote as soon as its pod is deleted. SIGTERM comes
+// too late if the application uses its whole grace period.
+func checkLeaveHook(w workload, errorf reportFunc) {
+	if !w.canBeMember() || !w.isEphemeral() {
+		return
+	}
+	want := []string{"/sidelock", "leave"}
+	l := w.sidecar().Lifecycle
+	if l == nil || l.PreStop == nil || l.PreStop.Exec == nil || !slices.Equal(l.PreStop.Exec.Command, want) {
+		errorf("%s: the preStop hook must run %v", w.name, want)
 	}
 }
 
-// checkTopologySpread checks that pods are spread across hosts and zones where possible.
+// checkTopologySpread checks that pods are spread across hosts and zones where possible. An application's pods
+// need no constraints.
 func checkTopologySpread(w workload, errorf reportFunc) {
+	if !w.isCentral() && len(w.podTemplate.Spec.TopologySpreadConstraints) == 0 {
+		return
+	}
 	keys := map[string]bool{}
 	for _, s := range w.podTemplate.Spec.TopologySpreadConstraints {
 		keys[s.TopologyKey] = selectorMatches(s.LabelSelector, w.podTemplate.Labels) &&
 			s.WhenUnsatisfiable == corev1.ScheduleAnyway &&
-			slices.Contains(s.MatchLabelKeys, "pod-template-hash")
+			(w.kind != "Deployment" || slices.Contains(s.MatchLabelKeys, "pod-template-hash"))
 	}
 	if !keys["topology.kubernetes.io/zone"] || !keys["kubernetes.io/hostname"] {
 		errorf("%s: its pods are not spread across hosts and zones", w.name)

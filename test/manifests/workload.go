@@ -2,9 +2,9 @@ package manifests
 
 import (
 	"fmt"
+	"maps"
 	"strings"
 
-	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -24,22 +24,13 @@ func (m *manifest) workloads() (workloads []workload) {
 			o.Spec.Selector, o.Spec.Template, o.Spec.VolumeClaimTemplates})
 	}
 	for _, o := range m.deployments {
-		workloads = append(workloads, workload{"Deployment", o.Name, m.minReplicas(o), o.Spec.Selector, o.Spec.Template, nil})
+		workloads = append(workloads, workload{"Deployment", o.Name, replicasOrDefault(o.Spec.Replicas),
+			o.Spec.Selector, o.Spec.Template, nil})
 	}
 	for _, o := range m.cronJobs {
 		workloads = append(workloads, workload{"CronJob", o.Name, 0, nil, o.Spec.JobTemplate.Spec.Template, nil})
 	}
 	return workloads
-}
-
-// minReplicas returns the replica count of a Deployment, or the minimum count of its autoscaler.
-func (m *manifest) minReplicas(d appsv1.Deployment) int {
-	for _, a := range m.autoscalers {
-		if a.Spec.ScaleTargetRef.Name == d.Name && d.Spec.Replicas == nil {
-			return replicasOrDefault(a.Spec.MinReplicas)
-		}
-	}
-	return replicasOrDefault(d.Spec.Replicas)
 }
 
 func replicasOrDefault(n *int32) int {
@@ -54,6 +45,9 @@ func (w workload) isCentral() bool {
 	containers := w.podTemplate.Spec.Containers
 	return len(containers) == 1 && containers[0].Name == "sidelock"
 }
+
+// isEphemeral reports whether the sidecar's state ends with its pod.
+func (w workload) isEphemeral() bool { return w.flagValue("ephemeral") == "true" }
 
 // hasSecureAPI reports whether the API requires TLS and API keys.
 func (w workload) hasSecureAPI() bool {
@@ -78,11 +72,31 @@ func (w workload) containers() []corev1.Container {
 // podInfo holds the pod fields that the kubelet exposes through the downward API.
 type podInfo struct{ name, ip, zone string }
 
-// sidecarEnv returns the environment of the sidecar in the pod p.
+// imageEnv returns the settings that the container image provides.
+func imageEnv() map[string]string {
+	return map[string]string{"SIDELOCK_DATA_DIR": "/data/node", "SIDELOCK_OPS_ADDR": ":5627"}
+}
+
+// argsAsEnv returns the variables that are equivalent to the flags in the sidecar's arguments.
+func (w workload) argsAsEnv() map[string]string {
+	env := map[string]string{}
+	for _, arg := range w.sidecar().Args {
+		if setting, ok := strings.CutPrefix(arg, "--"); ok {
+			flag, value, hasValue := strings.Cut(setting, "=")
+			if !hasValue {
+				value = "true"
+			}
+			env[envForFlag(flag)] = w.expandEnvRefs(value)
+		}
+	}
+	return env
+}
+
+// sidecarEnv returns all settings of the sidecar in the pod p as variables, including those of its image and arguments.
 func (w workload) sidecarEnv(p podInfo) (map[string]string, error) {
 	known := map[string]string{"metadata.name": p.name, "status.podIP": p.ip,
 		"metadata.labels['topology.kubernetes.io/zone']": p.zone}
-	env := map[string]string{}
+	env := imageEnv()
 	for _, e := range w.sidecar().Env {
 		env[e.Name] = w.expandEnvRefs(e.Value)
 		if from := e.ValueFrom; from != nil {
@@ -96,18 +110,22 @@ func (w workload) sidecarEnv(p podInfo) (map[string]string, error) {
 			env[e.Name] = value
 		}
 	}
+	maps.Copy(env, w.argsAsEnv())
 	return env, nil
 }
 
-// flagValue returns the value that the sidecar's environment gives a flag of serve, or "" if it is unset.
+// flagValue returns the value that the sidecar's arguments, environment or image give a flag of serve, or "".
 func (w workload) flagValue(flag string) string {
 	name := envForFlag(flag)
+	if value, ok := w.argsAsEnv()[name]; ok {
+		return value
+	}
 	for _, e := range w.sidecar().Env {
 		if e.Name == name {
 			return w.expandEnvRefs(e.Value)
 		}
 	}
-	return ""
+	return imageEnv()[name]
 }
 
 // expandEnvRefs replaces $(NAME) by the value of that variable, as the kubelet does.

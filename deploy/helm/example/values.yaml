@@ -12,6 +12,7 @@ securityContext:
 
 sidelock:
   mode: sidecar
-  networkPolicy:
-    # This application accepts no connections. To allow a port, use [{ports: [{port: 8080}]}].
-    extraIngress: []
+  # Set this to true for one replica, an autoscaler, or locks that must outlive the pods.
+  dedicatedVoters: false
+  # Voting pods need exactly one budget, and this chart has none of its own.
+  podDisruptionBudget: {enabled: true}

@@ -1,8 +1,12 @@
 # Do not remove a default with null, which Helm 4 ignores in a parent chart. See "Remove a default" in README.md.
 
-# "central" runs a StatefulSet that applications call over TLS with API keys. "sidecar" runs no pods of its own, and
-# lets a parent chart add sidelock to its workloads with the template "sidelock.inject". See README.md.
+# "central" runs a StatefulSet that applications call over TLS with API keys. "sidecar" lets a parent chart add sidelock
+# to its workloads with the template "sidelock.inject". See README.md.
 mode: central
+# The topology of sidecar mode. If this is false, the sidecars vote, which requires a fixed number of three or more
+# replicas. If it is true, the voters run in their own StatefulSet, and all sidecars are proxies. To change it, reinstall
+# the release.
+dedicatedVoters: false
 
 # These determine the names of the objects and of the cluster, so they cannot change after the installation.
 nameOverride: ""
@@ -27,14 +31,14 @@ global: {}
   # imagePullSecrets: [registry-credentials]   # added to imagePullSecrets; {name: …} works too
 
 cluster:
-  # How many pods bootstrap the cluster. It must be more than half of the replicas whenever the cluster can bootstrap:
-  # at the installation for a StatefulSet, and always for a Deployment. See "Scaling" in README.md.
+  # How many pods bootstrap the cluster. While the state is "new", it must be more than half of the replicas of the
+  # workload that votes. Proxies do not count. See "Scaling" in README.md.
   bootstrapExpect: 3
   # Three voters tolerate one failure, and five tolerate two.
   voters: 3
   # Set this to "existing" once a cluster with persistent volumes is running. Pods that all lose their volumes then
   # wait for you, instead of bootstrapping a new cluster that grants locks that are still in use. Keep it
-  # "new" for a Deployment.
+  # "new" for a Deployment whose sidecars vote.
   state: new
   # Timeouts for one rack (fast), one data center (lan) or several regions (wan).
   raftTiming: lan
@@ -66,9 +70,11 @@ resources:
   limits:
     memory: 512Mi
 
-# How long a terminating pod waits for its clients to release their locks or to move to another pod. The termination
-# grace period is derived from it.
-drainTimeoutSeconds: 5
+# How long a terminating node waits for its clients to release their locks or to move to another pod. The default is 5
+# in central mode. It is 0 in sidecar mode, because a sidecar stops after its application, and gets only 2 s if that has
+# used the whole grace period. The grace period of the chart's own StatefulSet is 25 s longer than this timeout.
+# drainTimeoutSeconds: 5
+
 logLevel: info
 logFormat: json
 # Additional flags for `sidelock serve`, for example ["--audit-log=-"], or ["--enable-consul-api"] for Consul clients.
@@ -78,8 +84,8 @@ extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []
 
-# The pod needs an fsGroup to write its data and read its secrets. On OpenShift, which assigns the IDs itself, the
-# chart omits fsGroup, runAsUser and runAsGroup unless you change them.
+# Voters with persistent volumes need an fsGroup to write their data. Your other pods get none. On OpenShift, which
+# assigns the IDs itself, the chart omits fsGroup, runAsUser and runAsGroup unless you change them.
 podSecurityContext:
   fsGroup: 65532
   fsGroupChangePolicy: OnRootMismatch
@@ -94,14 +100,15 @@ securityContext:
   seccompProfile:
     type: RuntimeDefault
 
-# In each probe, another handler such as exec replaces httpGet.
+# In each probe, another handler such as exec replaces httpGet. For sidecars without a persistent volume, except in
+# jobs, the chart adds fail_open=1 to /readyz, so that a lost quorum does not keep the application from starting.
 # The first bootstrap waits for all pods to be scheduled, so the startup probe allows an hour.
 startupProbe:
   enabled: true
   httpGet: {path: /readyz, port: ops}
   periodSeconds: 1
   failureThreshold: 3600
-# During a rolling update, this probe also waits for the voter that the update has stopped.
+# During a rolling update, this probe also waits for the voter that the update has stopped. Proxies do not have it.
 readinessProbe:
   enabled: true
   httpGet: {path: "/readyz?stable=1", port: ops}
@@ -114,14 +121,15 @@ livenessProbe:
   failureThreshold: 6
   terminationGracePeriodSeconds: 5
 
-# Lets node drains evict only one pod at a time. Kubernetes cannot evict a pod that two budgets select, so disable this
-# in sidecar mode if your chart has its own.
-podDisruptionBudget:
-  enabled: true
+# Lets node drains evict only one voting pod at a time. It is enabled by default only for the chart's own StatefulSet.
+# If the sidecars vote, enable it unless your chart has a budget: Kubernetes cannot evict a pod that two budgets select.
+podDisruptionBudget: {}
+  # enabled: true
 
 # Only the cluster's own pods may reach the peer port. In each list of sources below, an empty list allows all sources.
 networkPolicy:
-  enabled: true
+  # It is enabled by default only in central mode.
+  # enabled: true
   # Who may reach the API in central mode. It always requires TLS and an API key. `helm test` is always allowed.
   apiFrom: []
   # Who may reach the port that serves metrics and health checks without authentication.
@@ -130,7 +138,7 @@ networkPolicy:
         matchLabels:
           kubernetes.io/metadata.name: monitoring
   # Additional ingress rules. In sidecar mode, the policy closes your application's ports unless you allow them here,
-  # so you must set this. Use [] if the application accepts no connections.
+  # so it requires this setting. Use [] if the application accepts no connections.
   # extraIngress: [{ports: [{port: 8080}]}]
 
 metrics:
@@ -156,10 +164,7 @@ metrics:
 # Additional manifests, such as a cert-manager Certificate. They are rendered as templates.
 extraObjects: []
 
-# The remaining settings apply only in central mode.
-
-# At least 3, or 0 to stop the cluster and keep its data. Scale down by one pod at a time.
-replicaCount: 3
+# The settings from here to service apply only in central mode.
 
 tls:
   # A Secret with the keys "tls.crt" and "tls.key". If this is empty, the chart generates a CA and a certificate.
@@ -201,6 +206,11 @@ service:
   # does not allow an upgrade to change this, unless you delete the Service first.
   headless: false
   annotations: {}
+
+# The remaining settings apply to the chart's own StatefulSet, which runs a central cluster or dedicated voters.
+
+# At least 3, or 0 to stop the cluster and keep its data. Scale down by one pod at a time.
+replicaCount: 3
 
 # sidelock does not call the Kubernetes API, so its pods get no token.
 serviceAccount:

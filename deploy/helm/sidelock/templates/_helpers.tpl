@@ -16,6 +16,11 @@ shortened and ends in a hash, so that names that differ only at the end stay dis
 {{- $fullname }}
 {{- end }}
 
+{{/* Returns "true" if the voters run in the chart's own StatefulSet instead of the application's pods. */}}
+{{- define "sidelock.runsVoters" -}}
+{{- if or (eq .Values.mode "central") .Values.dedicatedVoters }}true{{ end }}
+{{- end }}
+
 {{/* The headless Service through which the pods discover each other. Its name is also the cluster name. */}}
 {{- define "sidelock.peerServiceName" -}}
 {{ include "sidelock.fullname" . }}-peers
@@ -128,14 +133,15 @@ single object also means "not found". A list tells the two apart, because even a
 {{- $replicas := last . | int }}
 {{- $expect := int $.Values.cluster.bootstrapExpect }}
 {{- $needed := max $expect $.Values.cluster.voters }}
+{{- $alternative := empty (include "sidelock.runsVoters" $) | ternary ", or set sidelock.dedicatedVoters=true" "" }}
 {{- if and (gt $replicas 0) (lt $replicas $needed) }}
-  {{- fail (printf "%d replicas are too few for cluster.bootstrapExpect and cluster.voters; run at least %d"
-    $replicas $needed) }}
+  {{- fail (printf "%d replicas are too few for cluster.bootstrapExpect and cluster.voters; run at least %d%s"
+    $replicas $needed $alternative) }}
 {{- end }}
 {{- if and (ge $replicas (mul 2 $expect)) (eq $.Values.cluster.state "new") (not (include "sidelock.installed" $)) }}
   {{- fail (print $replicas " replicas could bootstrap two clusters. For a new cluster or a Deployment, set "
-    "cluster.bootstrapExpect to at least " (div $replicas 2 | add1) ". For a StatefulSet that is already running, set "
-    "cluster.state=existing instead") }}
+    "cluster.bootstrapExpect to at least " (div $replicas 2 | add1) $alternative ". For a StatefulSet that is already "
+    "running, set cluster.state=existing instead") }}
 {{- end }}
 {{- end }}
 

@@ -3,7 +3,7 @@ Adds the sidecar to a Deployment, StatefulSet, Job or CronJob of a parent chart,
 
     {{ include "sidelock.inject" (dict "sidelock" .Subcharts.sidelock "workload" (include "web.deployment" .)) }}
 
-With "role" "proxy" in the dict, the sidecars never vote. README.md lists the fields that the template changes.
+With dedicated voters, or with "role" "proxy" in the dict, the sidecars never vote. README.md lists what is added.
 */}}
 {{- define "sidelock.inject" -}}
 {{- if or (not (and (kindIs "map" .) .sidelock (kindIs "string" .workload))) (omit . "sidelock" "workload" "role") }}
@@ -31,11 +31,14 @@ With "role" "proxy" in the dict, the sidecars never vote. README.md lists the fi
 {{- if eq $kind "CronJob" }}
   {{- $spec = $spec.jobTemplate.spec }}
 {{- end }}
-{{- $proxy := or (hasSuffix "Job" $kind) (hasKey . "role") }}
+{{- $job := hasSuffix "Job" $kind }}
+{{- $proxy := or $.Values.dedicatedVoters $job (hasKey . "role") }}
 {{- if not $proxy }}
   {{- include "sidelock.inject.members" (list $ $workload) }}
 {{- end }}
-{{- $pod := dict "root" $ "template" $spec.template "proxy" $proxy "ephemeral" (or $proxy (ne $kind "StatefulSet")) }}
+{{- $ephemeral := or $proxy (ne $kind "StatefulSet") }}
+{{- $pod := dict "root" $ "template" $spec.template "sidecar" true "proxy" $proxy "ephemeral" $ephemeral
+  "failOpen" (and $ephemeral (not $job)) }}
 {{- include "sidelock.inject.podMetadata" $pod }}
 {{- include "sidelock.inject.podSpec" $pod }}
 {{- toYaml $workload }}
@@ -74,15 +77,14 @@ With "role" "proxy" in the dict, the sidecars never vote. README.md lists the fi
 {{- $id := printf "%s %v" $workload.kind $workload.metadata.name }}
 {{- if and $.votingWorkload (ne $.votingWorkload $id) }}
   {{- fail (print $id " and " $.votingWorkload " could bootstrap two clusters; "
-    `pass "role" "proxy" to sidelock.inject for all workloads but one`) }}
+    `pass "role" "proxy" to sidelock.inject for all workloads but one, or set sidelock.dedicatedVoters=true`) }}
 {{- end }}
 {{- $_ := set $ "votingWorkload" $id }}
-{{- if not (kindIs "invalid" $spec.replicas) }}
-  {{- include "sidelock.checkReplicas" (list $ $spec.replicas) }}
+{{- if kindIs "invalid" $spec.replicas }}
+  {{- fail (print $id " needs a fixed number of replicas, because its sidecars vote; "
+    "to use an autoscaler, set sidelock.dedicatedVoters=true") }}
 {{- end }}
-
-{{- /* A rollout must wait after each pod, so that the cluster can replace a voter before the next pod stops. */}}
-{{- $_ = set $spec "minReadySeconds" (max 10 ($spec.minReadySeconds | default 0)) }}
+{{- include "sidelock.checkReplicas" (list $ $spec.replicas) }}
 {{- if eq $workload.kind "Deployment" }}
   {{- include "sidelock.inject.deployment" (list $ $spec) }}
 {{- else }}
@@ -98,39 +100,49 @@ With "role" "proxy" in the dict, the sidecars never vote. README.md lists the fi
 {{- $joinsOtherNodes := regexMatch `"(SIDELOCK_JOIN|--join)["=]` (list $values.extraEnv $values.extraArgs | toJson) }}
 {{- if and (eq $values.cluster.state "existing") (not $joinsOtherNodes) }}
   {{- fail (print "with sidelock.cluster.state=existing, a Deployment never starts again after all its pods have "
-    "stopped; set it to new, or set SIDELOCK_JOIN in sidelock.extraEnv to join a cluster that runs elsewhere") }}
+    "stopped; set it to new, set sidelock.dedicatedVoters=true, or set SIDELOCK_JOIN in sidelock.extraEnv to join a "
+    "cluster that runs elsewhere") }}
 {{- end }}
 
-{{- /* A new pod must start before an old one stops, so that it can replace the old one as a voter. */}}
-{{- $spec := last . }}
-{{- $strategy := $spec.strategy | default dict }}
-{{- $update := $strategy.rollingUpdate | default dict }}
-{{- $maxUnavailable := dig "maxUnavailable" 0 $update | toString }}
-{{- if or (eq (toString $strategy.type) "Recreate") (not (has $maxUnavailable (list "0" "0%"))) }}
-  {{- fail "a Deployment with sidelock needs a RollingUpdate with maxUnavailable: 0, or a rollout loses locks" }}
+{{- /* The state exists only in the pods, so enough of them must keep running to replace the voters that stop. */}}
+{{- $strategy := (last .).strategy | default dict }}
+{{- $maxUnavailable := ($strategy.rollingUpdate).maxUnavailable | default 0 | toString }}
+{{- if or (eq (toString $strategy.type) "Recreate") (not (has $maxUnavailable (list "0" "0%" "25%"))) }}
+  {{- fail (print "this strategy could lose the locks of a Deployment whose sidecars vote; use a RollingUpdate with "
+    "maxUnavailable: 0 or the default of 25%, or set sidelock.dedicatedVoters=true") }}
 {{- end }}
-{{- $update = dict "maxSurge" ($update.maxSurge | default 1) "maxUnavailable" 0 }}
-{{- $_ := set $spec "strategy" (dict "type" "RollingUpdate" "rollingUpdate" $update) }}
 {{- end }}
 
 {{- define "sidelock.inject.statefulSet" -}}
+{{- $ := first . }}
 {{- $spec := last . }}
+{{- $error := "a StatefulSet whose sidecars vote %s, or set sidelock.dedicatedVoters=true" }}
 {{- if ne (toString $spec.podManagementPolicy) "Parallel" }}
-  {{- fail "a StatefulSet with sidelock needs podManagementPolicy: Parallel, or its first pod never starts" }}
+  {{- fail (printf $error "cannot start its first pod alone; set podManagementPolicy: Parallel") }}
 {{- end }}
 {{- $strategy := $spec.updateStrategy | default dict }}
 {{- if ne (toString $strategy.type) "OnDelete" }}
   {{- $_ := set $spec "updateStrategy" (merge $strategy (dict "rollingUpdate" (dict "maxUnavailable" 1))) }}
   {{- if ne (toString $strategy.rollingUpdate.maxUnavailable) "1" }}
-    {{- fail "a StatefulSet with sidelock needs maxUnavailable: 1, or a rollout stops a majority of the voters" }}
+    {{- fail (printf $error "must keep a majority during a rollout; set maxUnavailable: 1") }}
   {{- end }}
 {{- end }}
 {{- if has "Delete" (values ($spec.persistentVolumeClaimRetentionPolicy | default dict)) }}
-  {{- fail "a StatefulSet with sidelock must retain its volumes; remove persistentVolumeClaimRetentionPolicy" }}
+  {{- fail (printf $error "must retain its volumes; remove persistentVolumeClaimRetentionPolicy") }}
 {{- end }}
 {{- $_ := set $spec "persistentVolumeClaimRetentionPolicy" (dict "whenScaled" "Retain" "whenDeleted" "Retain") }}
-{{- $claim := include "sidelock.volumeClaimTemplate" (first .) | fromYaml }}
+{{- $claim := include "sidelock.volumeClaimTemplate" $ | fromYaml }}
 {{- $_ = set $spec "volumeClaimTemplates" (append ($spec.volumeClaimTemplates | default list) $claim) }}
+
+{{- /* A rollout must wait after each pod, so that the cluster can stabilize before the next pod stops. */}}
+{{- $_ = set $spec "minReadySeconds" (max 10 ($spec.minReadySeconds | default 0)) }}
+
+{{- /* Unlike an emptyDir, a persistent volume is writable only with an fsGroup. */}}
+{{- $security := $spec.template.spec.securityContext | default dict }}
+{{- if not (hasKey $security "fsGroup") }}
+  {{- $defaults := include "sidelock.securityContext" (list $ $.Values.podSecurityContext) | fromYaml }}
+  {{- $_ = set $spec.template.spec "securityContext" (merge $security (pick $defaults "fsGroup" "fsGroupChangePolicy")) }}
+{{- end }}
 {{- end }}
 
 {{- define "sidelock.inject.podMetadata" -}}
@@ -169,8 +181,12 @@ With "role" "proxy" in the dict, the sidecars never vote. README.md lists the fi
 {{- $sidecar := include "sidelock.container" . | fromYaml }}
 {{- $_ := set $pod "initContainers" (prepend ($pod.initContainers | default list) $sidecar) }}
 {{- $secretName := include "sidelock.peerSecretName" $ }}
-{{- $peer := include "sidelock.secretVolume" (list "sidelock-peer" $secretName "peer.secret") }}
-{{- $volumes := concat ($pod.volumes | default list) (list (fromYaml $peer)) ($.Values.extraVolumes | default list) }}
+{{- $peer := include "sidelock.secretVolume" (list "sidelock-peer" $secretName "peer.secret") | fromYaml }}
+{{- /* Without an fsGroup, the file belongs to root, and the sidecar can read it only with the default mode. */}}
+{{- if not ($pod.securityContext).fsGroup }}
+  {{- $_ = unset $peer.secret "defaultMode" }}
+{{- end }}
+{{- $volumes := concat ($pod.volumes | default list) (list $peer) ($.Values.extraVolumes | default list) }}
 {{- if .ephemeral }}
   {{- $emptyDir := dict "sizeLimit" $.Values.persistence.size }}
   {{- $volumes = append $volumes (dict "name" "sidelock-data" "emptyDir" $emptyDir) }}
@@ -179,18 +195,7 @@ With "role" "proxy" in the dict, the sidecars never vote. README.md lists the fi
 {{- with include "sidelock.imagePullSecrets" $ | fromYamlArray }}
   {{- $_ = set $pod "imagePullSecrets" (concat ($pod.imagePullSecrets | default list) . | uniq) }}
 {{- end }}
-
-{{- /* The sidecar is not signaled until the application has exited. */}}
-{{- $grace := add (dig "terminationGracePeriodSeconds" 30 $pod) (include "sidelock.shutdownSeconds" $) }}
-{{- $_ = set $pod "terminationGracePeriodSeconds" $grace }}
-{{- $_ = set $pod "enableServiceLinks" (dig "enableServiceLinks" false $pod) }}
-{{- $security := $pod.securityContext | default dict }}
-{{- if not (hasKey $security "fsGroup") }}
-  {{- $defaults := include "sidelock.securityContext" (list $ $.Values.podSecurityContext) | fromYaml }}
-  {{- $group := pick $defaults "fsGroup" "fsGroupChangePolicy" }}
-  {{- $_ = set $pod "securityContext" (merge $security $group) }}
-{{- end }}
-{{- if not $pod.topologySpreadConstraints }}
+{{- if not (or .proxy $pod.topologySpreadConstraints) }}
   {{- $_ = set $pod "topologySpreadConstraints" (include "sidelock.topologySpreadConstraints" $ | fromYamlArray) }}
 {{- end }}
 {{- end }}

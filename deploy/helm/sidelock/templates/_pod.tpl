@@ -1,6 +1,6 @@
 {{/*
-The sidelock container, for both modes. Takes a dict with the chart's context as "root", and the booleans "ephemeral"
-and "proxy".
+The sidelock container, for both modes. Takes a dict with the chart's context as "root", and the booleans "sidecar",
+"ephemeral", "proxy" and "failOpen".
 */}}
 {{- define "sidelock.container" -}}
 {{- $ := .root }}
@@ -9,8 +9,12 @@ name: sidelock
 image: {{ include "sidelock.image" $ | quote }}
 imagePullPolicy: {{ $.Values.image.pullPolicy }}
 args: {{ prepend ($.Values.extraArgs | default list) "serve" | toJson }}
-{{- if not $central }}
+{{- if .sidecar }}
 restartPolicy: Always
+{{- end }}
+{{- /* The hook runs when the pod is deleted. SIGTERM comes only after the application has exited. */}}
+{{- if and .ephemeral (not .proxy) }}
+lifecycle: {preStop: {exec: {command: [/sidelock, leave]}}}
 {{- end }}
 {{- /* Server-side apply rejects duplicate names, so a variable in extraEnv replaces the chart's. */}}
 {{- $overridden := dict }}
@@ -26,7 +30,7 @@ ports:
   {{- end }}
   - {name: peer, containerPort: 5626}
   - {name: ops, containerPort: 5627}
-{{- include "sidelock.probes" $ }}
+{{- include "sidelock.probes" . }}
 resources: {{- include "sidelock.omitEmpty" $.Values.resources | nindent 2 }}
 securityContext: {{- include "sidelock.securityContext" (list $ $.Values.securityContext) | nindent 2 }}
 {{- /* The mounts have no subPath, which would prevent updates of the secrets. */}}
@@ -60,18 +64,19 @@ volumeMounts:
 - {name: SIDELOCK_OPS_ADDR, value: ":5627"}
 - {name: SIDELOCK_CLUSTER_NAME, value: {{ include "sidelock.peerServiceName" $ | quote }}}
 - {name: SIDELOCK_JOIN, value: "dns:{{ include "sidelock.peerServiceName" $ }}:5626"}
+{{- if .proxy }}
+- {name: SIDELOCK_ROLE, value: proxy}
+{{- else }}
 - {name: SIDELOCK_BOOTSTRAP_EXPECT, value: {{ $.Values.cluster.bootstrapExpect | quote }}}
 - {name: SIDELOCK_VOTERS, value: {{ $.Values.cluster.voters | quote }}}
 - {name: SIDELOCK_CLUSTER_STATE, value: {{ $.Values.cluster.state }}}
+{{- end }}
 - {name: SIDELOCK_RAFT_TIMING, value: {{ $.Values.cluster.raftTiming }}}
-- {name: SIDELOCK_DRAIN_TIMEOUT, value: {{ $.Values.drainTimeoutSeconds }}s}
+- {name: SIDELOCK_DRAIN_TIMEOUT, value: {{ include "sidelock.drainSeconds" $ }}s}
 - {name: SIDELOCK_LOG_LEVEL, value: {{ $.Values.logLevel }}}
 - {name: SIDELOCK_LOG_FORMAT, value: {{ $.Values.logFormat }}}
 {{- if .ephemeral }}
 - {name: SIDELOCK_EPHEMERAL, value: "true"}
-{{- end }}
-{{- if .proxy }}
-- {name: SIDELOCK_ROLE, value: proxy}
 {{- end }}
 {{- if eq $.Values.mode "central" }}
 - {name: SIDELOCK_API_ADDR, value: ":5625"}
@@ -159,19 +164,23 @@ config.linkerd.io/skip-inbound-ports: {{ quote $inbound }}
 config.linkerd.io/skip-outbound-ports: "5626"
 {{- end }}
 
-{{/* During the rollout of a Deployment, only the new pods count. Otherwise the old ones would skew the spread. */}}
+{{/*
+Spreads the pods that can vote, which in central mode are all pods. During the rollout of a Deployment, only the new
+pods count. Otherwise the old ones would skew the spread.
+*/}}
 {{- define "sidelock.topologySpreadConstraints" -}}
+{{- $labels := include (eq .Values.mode "central" | ternary "sidelock.clusterLabels" "sidelock.memberLabels") . }}
 {{- range list "topology.kubernetes.io/zone" "kubernetes.io/hostname" }}
 - topologyKey: {{ . }}
   maxSkew: 1
   whenUnsatisfiable: ScheduleAnyway
   labelSelector:
-    matchLabels: {{- include "sidelock.clusterLabels" $ | nindent 6 }}
+    matchLabels: {{- $labels | nindent 6 }}
   matchLabelKeys: [pod-template-hash]
 {{- end }}
 {{- end }}
 
-{{/* After the drain, a node needs up to 15 s to leave the cluster if it is ephemeral, and 7 s to shut down. */}}
-{{- define "sidelock.shutdownSeconds" -}}
-{{- add .Values.drainTimeoutSeconds 25 }}
+{{- define "sidelock.drainSeconds" -}}
+{{- $default := eq .Values.mode "central" | ternary 5 0 }}
+{{- hasKey .Values "drainTimeoutSeconds" | ternary .Values.drainTimeoutSeconds $default }}
 {{- end }}

@@ -39,14 +39,27 @@ assigns the IDs itself, and rejects the default ones.
 {{- toYaml $security }}
 {{- end }}
 
-{{/* Returns the enabled probes. Kubernetes allows one handler in each, so any other replaces the default httpGet. */}}
+{{/*
+Returns the enabled probes, and takes the dict of sidelock.container. Kubernetes allows one handler in each, so any
+other replaces the default httpGet. A proxy has no readiness probe, because its rollout does not affect the quorum.
+*/}}
 {{- define "sidelock.probes" -}}
-{{- range $name, $setting := pick .Values "startupProbe" "readinessProbe" "livenessProbe" }}
+{{- $settings := pick .root.Values "startupProbe" "readinessProbe" "livenessProbe" }}
+{{- if .proxy }}{{ $settings = omit $settings "readinessProbe" }}{{ end }}
+{{- range $name, $setting := $settings }}
   {{- if and $setting (dig "enabled" true $setting) }}
     {{- $probe := include "sidelock.omitEmpty" (omit $setting "enabled") | fromYaml }}
     {{- if pick $probe "exec" "grpc" "tcpSocket" }}{{ $probe = omit $probe "httpGet" }}{{ end }}
     {{- if ne (pick $probe "exec" "grpc" "httpGet" "tcpSocket" | len) 1 }}
       {{- fail (printf "%s needs exactly one of exec, grpc, httpGet and tcpSocket, or enabled: false" $name) }}
+    {{- end }}
+    {{- $path := dig "httpGet" "path" "" $probe }}
+    {{- if and $.failOpen (hasPrefix "/readyz" $path) (not (contains "fail_open" $path)) }}
+      {{- $_ := set $probe.httpGet "path" (print $path (contains "?" $path | ternary "&" "?") "fail_open=1") }}
+    {{- end }}
+    {{- /* The delay pauses a rollout until the new sidecar can replace a voter. */}}
+    {{- if and $.ephemeral (eq $name "readinessProbe") }}
+      {{- $_ := set $probe "initialDelaySeconds" (max 10 ($probe.initialDelaySeconds | default 0)) }}
     {{- end }}
     {{- dict $name $probe | toYaml | nindent 0 }}
   {{- end }}

@@ -17,6 +17,11 @@
 {{- end }}
 
 {{- if eq .Values.mode "sidecar" }}
+  {{- $voters := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+  {{- if and $voters (include "sidelock.isFromChart" (list . $voters)) (not .Values.dedicatedVoters) }}
+    {{- fail (print "deleting the voters of " $name " would replace the cluster with an empty one; "
+      "set sidelock.dedicatedVoters=true, or uninstall the release first") }}
+  {{- end }}
   {{- $defaultKey := dict "verbs" (list "read" "write" "admin") "prefixes" (list "*") }}
   {{- $keys := include "sidelock.enabledKeys" . | fromYaml }}
   {{- $changesAdminKey := and $keys.admin (not (deepEqual $keys.admin $defaultKey)) }}

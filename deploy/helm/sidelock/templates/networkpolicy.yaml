@@ -1,4 +1,4 @@
-{{- if .Values.networkPolicy.enabled }}
+{{- if dig "enabled" (eq .Values.mode "central") .Values.networkPolicy }}
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

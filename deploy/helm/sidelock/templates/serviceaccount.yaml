@@ -1,4 +1,4 @@
-{{- if and (eq .Values.mode "central") .Values.serviceAccount.create }}
+{{- if and (include "sidelock.runsVoters" .) .Values.serviceAccount.create }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:

@@ -1,4 +1,4 @@
-{{- if eq .Values.mode "central" }}
+{{- if include "sidelock.runsVoters" . }}
 {{- $name := include "sidelock.fullname" . }}
 {{- $replicas := int .Values.replicaCount }}
 {{- include "sidelock.checkReplicas" (list . $replicas) }}
@@ -41,7 +41,8 @@ spec:
       automountServiceAccountToken: false
       # Otherwise a Service named sidelock would inject environment variables with the SIDELOCK_ prefix.
       enableServiceLinks: false
-      terminationGracePeriodSeconds: {{ include "sidelock.shutdownSeconds" . }}
+      {{- /* The additional 25 s cover the rest of the shutdown. */}}
+      terminationGracePeriodSeconds: {{ include "sidelock.drainSeconds" . | add 25 }}
       securityContext: {{- include "sidelock.securityContext" (list . .Values.podSecurityContext) | nindent 8 }}
       {{- with include "sidelock.imagePullSecrets" . | fromYamlArray }}
       imagePullSecrets: {{- toYaml . | nindent 8 }}
@@ -60,14 +61,17 @@ spec:
       containers:
         - {{ include "sidelock.container" (dict "root" .) | indent 10 | trim }}
       volumes:
+        {{- $peer := list "sidelock-peer" (include "sidelock.peerSecretName" .) "peer.secret" }}
+        - {{ include "sidelock.secretVolume" $peer | indent 10 | trim }}
+        {{- if eq .Values.mode "central" }}
         {{- range list
-          (list "sidelock-peer" (include "sidelock.peerSecretName" .) "peer.secret")
           (list "sidelock-tls" (include "sidelock.tlsSecretName" .) "tls.crt" "tls.key")
           (list "sidelock-auth" (include "sidelock.authSecretName" .) "keys.yaml") }}
         - {{ include "sidelock.secretVolume" . | indent 10 | trim }}
         {{- end }}
         {{- with .Values.tls.clientCASecret }}
         - {{ include "sidelock.secretVolume" (list "sidelock-client-ca" . "ca.crt") | indent 10 | trim }}
+        {{- end }}
         {{- end }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}

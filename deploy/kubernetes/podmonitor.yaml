@@ -1,3 +1,4 @@
+# Optional. It requires the Prometheus Operator.
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
@@ -7,6 +8,6 @@ spec:
     matchLabels:
       sidelock-cluster: web
   podMetricsEndpoints:
-  - port: ops
+  - port: sidelock-ops
     path: /metrics
     interval: 15s

@@ -1,4 +1,4 @@
-# Sidecars discover each other through this DNS name, which resolves to the address of every pod.
+# Sidecars discover each other through this DNS name, which resolves to the address of every pod that may vote.
 apiVersion: v1
 kind: Service
 metadata:
@@ -9,7 +9,7 @@ spec:
   publishNotReadyAddresses: true
   selector:
     sidelock-cluster: web
-    # Excludes the sidecars of jobs, because every address must respond during bootstrap.
+    # Excludes the proxies, because every address must respond during bootstrap.
     sidelock-role: auto
   ports:
   - name: peer # naming the port also creates SRV records

@@ -1,6 +1,6 @@
-# Only this cluster's sidecars may reach port 5626, and only Prometheus may reach port 5627. All other ports are
-# blocked, so add a rule for your application's ports. The API (5625) listens on the pod's loopback interface. Kubelet
-# probes are always allowed.
+# Optional. Only this cluster's nodes may reach port 5626, and only Prometheus may reach port 5627. All other ports of
+# their pods are blocked, so first add a rule for your application's ports, unless another policy allows them. The API
+# (5625) listens on the pod's loopback interface. Kubelet probes are always allowed.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -14,7 +14,7 @@ spec:
   - from:
     - podSelector:
         matchLabels:
-          sidelock-cluster: web # includes the sidecars of jobs
+          sidelock-cluster: web # includes the proxies
     ports:
     - port: 5626
       protocol: TCP

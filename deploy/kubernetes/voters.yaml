@@ -1,0 +1,73 @@
+# Three dedicated voters with volumes. They need service.yaml, and applications join them with proxy.yaml.
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: web-sidelock
+spec:
+  replicas: 3
+  serviceName: web-sidelock
+  podManagementPolicy: Parallel # the first pod cannot become ready until the others are running
+  minReadySeconds: 10
+  updateStrategy: {rollingUpdate: {maxUnavailable: 1}}
+  selector:
+    matchLabels: {app: web-sidelock}
+  template:
+    metadata:
+      labels: {app: web-sidelock, sidelock-cluster: web, sidelock-role: auto}
+      annotations:
+        traffic.sidecar.istio.io/excludeInboundPorts: "5626,5627"
+        traffic.sidecar.istio.io/excludeOutboundPorts: "5626"
+        config.linkerd.io/skip-inbound-ports: "5626,5627"
+        config.linkerd.io/skip-outbound-ports: "5626"
+        backup.velero.io/backup-volumes-excludes: sidelock-data # a data directory must never be restored
+    spec:
+      automountServiceAccountToken: false
+      securityContext: {fsGroup: 65532, fsGroupChangePolicy: OnRootMismatch} # any group makes the volume writable
+      containers:
+      - name: sidelock
+        image: sidelock:1.0.0
+        args: [serve, --bootstrap-expect=3, --cluster-state=new, --drain-timeout=0s, --cluster-name=web-sidelock,
+          "--join=dns:web-sidelock:5626", "--peer-addr=:5626", --peer-secret-file=/secret/peer.secret]
+        env:
+        - {name: SIDELOCK_NODE, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+        - {name: SIDELOCK_PEER_ADVERTISE, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
+        - {name: SIDELOCK_ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
+        - {name: GOMEMLIMIT, value: 358MiB}
+        ports: [{name: sidelock-ops, containerPort: 5627}]
+        startupProbe: {httpGet: {path: /readyz, port: 5627}, periodSeconds: 1, failureThreshold: 3600}
+        readinessProbe: {httpGet: {path: "/readyz?stable=1", port: 5627}, periodSeconds: 5}
+        livenessProbe: {httpGet: {path: /livez, port: 5627}, timeoutSeconds: 5, failureThreshold: 6,
+          terminationGracePeriodSeconds: 5}
+        resources: {requests: {cpu: 100m, memory: 64Mi}, limits: {memory: 512Mi}}
+        securityContext: {runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, allowPrivilegeEscalation: false,
+          readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}, seccompProfile: {type: RuntimeDefault}}
+        volumeMounts:
+        - {name: sidelock-data, mountPath: /data}
+        - {name: sidelock-peer, mountPath: /secret, readOnly: true}
+      volumes:
+      - {name: sidelock-peer, secret: {secretName: web-sidelock, defaultMode: 0440}}
+      topologySpreadConstraints:
+      - topologyKey: topology.kubernetes.io/zone
+        maxSkew: 1
+        whenUnsatisfiable: ScheduleAnyway
+        labelSelector: {matchLabels: {app: web-sidelock}}
+      - topologyKey: kubernetes.io/hostname
+        maxSkew: 1
+        whenUnsatisfiable: ScheduleAnyway
+        labelSelector: {matchLabels: {app: web-sidelock}}
+  volumeClaimTemplates:
+  - metadata:
+      name: sidelock-data
+      labels: {velero.io/exclude-from-backup: "true"}
+    spec:
+      accessModes: [ReadWriteOnce]
+      resources: {requests: {storage: 1Gi}} # use a disk with fast fsync: every write waits for it
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: web-sidelock
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app: web-sidelock}
