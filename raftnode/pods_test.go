@@ -51,7 +51,7 @@ func TestStartLeaving_NotEphemeral_KeepsVote(t *testing.T) {
 	})
 }
 
-// awaitFailOpenTimeout waits until a node that has just started can tell whether it may fail open.
+// awaitFailOpenTimeout waits until a node that has just started can decide whether it may fail open.
 func (tc *testCluster) awaitFailOpenTimeout(n *Node) {
 	tc.t.Helper()
 	tc.sleep(membership.FailOpenTimeout - time.Second)
@@ -64,7 +64,7 @@ func (tc *testCluster) awaitFailOpenTimeout(n *Node) {
 	}
 }
 
-func TestCanFailOpen_NewPod_TellsOutageFromMisconfiguration(t *testing.T) {
+func TestCanFailOpen_NewPod_DistinguishesOutageFromMisconfiguration(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
 		crashed, deleted     int  // the number of old pods; only those that have crashed remain in DNS
@@ -75,7 +75,7 @@ func TestCanFailOpen_NewPod_TellsOutageFromMisconfiguration(t *testing.T) {
 	}{
 		"quorum lost":          {crashed: 2, wantVoter: true, wantProxy: true},
 		"only pod":             {deleted: 3, wantVoter: true, wantProxy: true},
-		"nobody responds":      {crashed: 3, wantProxy: true},
+		"no node responds":     {crashed: 3, wantProxy: true},
 		"only proxy reachable": {onlyProxyReachable: true, wantProxy: true},
 		"lookup fails":         {deleted: 3, configure: func(c *Config) { c.JoinAddrs[0] += ".missing" }, wantProxy: true},
 		"wrong cluster name":   {configure: func(c *Config) { c.ClusterName = "other" }},

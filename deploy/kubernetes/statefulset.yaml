@@ -23,7 +23,7 @@ spec:
         backup.velero.io/backup-volumes-excludes: sidelock-data # a data directory must never be restored
     spec:
       automountServiceAccountToken: false
-      securityContext: {fsGroup: 65532, fsGroupChangePolicy: OnRootMismatch} # any group makes the volume writable
+      securityContext: {fsGroup: 65532, fsGroupChangePolicy: OnRootMismatch} # any GID makes the volume writable
       containers:
       - name: web
         image: web:1.0.0 # your application

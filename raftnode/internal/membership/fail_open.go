@@ -14,7 +14,7 @@ import (
 // for the same time.
 const FailOpenTimeout = time.Minute
 
-// probeHistory summarizes the results of this node's probes, so that an outage can be told from a misconfiguration.
+// probeHistory summarizes the results of this node's probes, to distinguish an outage from a misconfiguration.
 type probeHistory struct {
 	mu         sync.Mutex
 	rejectedAt time.Time // a handshake failed because of the credentials, the cluster name or the protocol
