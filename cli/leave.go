@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/sidelock/sidelock/cli/internal/display"
 	"github.com/sidelock/sidelock/client/admin"
 )
 
@@ -29,7 +30,7 @@ func (l *leaveCommand) Run(ctx context.Context, inv *invocation) error {
 	if err != nil {
 		return err
 	}
-	inv.out.printLine("%s is leaving the cluster, and serves its clients until it stops.", replaceUnprintable(node.Name))
+	inv.out.printLine("%s is leaving the cluster, and serves its clients until it stops.", display.ReplaceUnprintable(node.Name))
 	return nil
 }
 
