@@ -110,6 +110,22 @@ func TestRun_CommandOutlivesOnLost_RunsItAgain(t *testing.T) {
 	p.wantExit(255)
 }
 
+// A file stands for remote work. The command starts it during the first run of the hook, which outlasts the command.
+func TestRun_WorkStartsDuringOnLost_IsStoppedBeforeRelease(t *testing.T) {
+	t.Parallel()
+	const hook = `rm -f "$ALIVE.work"; touch "$ALIVE.go"; while kill -0 $(cat "$ALIVE.pid"); do sleep 0.1; done; sleep 0.3`
+	s, p, _ := runNightly(t, append([]string{"--on-lost", hook}, shellArgs(`trap '' TERM; echo $$ >"$ALIVE.pid"; echo ready
+		until [ -e "$ALIVE.go" ]; do sleep 0.1; done; touch "$ALIVE.work"; exit 3`)...)...)
+	p.out.await(t, "ready")
+	p.signal(syscall.SIGTERM)
+	release := s.nextRelease(t)
+	if _, err := os.Stat(p.fifo + ".work"); err == nil {
+		t.Error("the lock was released while remote work was running")
+	}
+	close(release.proceed)
+	p.wantExit(3)
+}
+
 func TestRun_ProgramKilled_RunsOnLostAndKeepsLock(t *testing.T) {
 	t.Parallel()
 	s, p, _ := runNightly(t, append([]string{"--on-lost", "kill -PIPE $$; echo stopped $FENCING_TOKEN"},
