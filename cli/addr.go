@@ -3,71 +3,13 @@ package cli
 import (
 	"context"
 	"errors"
-	"fmt"
 	"iter"
 	"net"
 	"net/netip"
-	"strconv"
-	"strings"
 	"syscall"
 
 	"github.com/sidelock/sidelock/internal/discover"
-	"github.com/sidelock/sidelock/server/config"
 )
-
-// parseListenAddr parses a listen address. The host must be an IP address, "localhost" (127.0.0.1), or empty (all
-// interfaces). Host names are rejected because their addresses may change after validation.
-func parseListenAddr(text string) (netip.AddrPort, error) {
-	full := text
-	if port, ok := strings.CutPrefix(text, "localhost:"); ok {
-		full = "127.0.0.1:" + port
-	} else if strings.HasPrefix(text, ":") {
-		full = "[::]" + text
-	}
-	addr, err := netip.ParseAddrPort(full)
-	if err != nil {
-		return addr, fmt.Errorf("%q is not host:port with an IP address and a port up to 65535: "+
-			"use 127.0.0.1:5625, localhost:5625, [::1]:5625, or :5625 for all interfaces", text)
-	}
-	return netip.AddrPortFrom(addr.Addr().Unmap(), addr.Port()), nil
-}
-
-// formatListenAddr formats addr for net.Listen. The wildcard address is reduced to just the port, because listening
-// on [::]:5627 fails on a kernel without IPv6.
-func formatListenAddr(addr netip.AddrPort) string {
-	if addr.Addr() == netip.IPv6Unspecified() {
-		return ":" + strconv.Itoa(int(addr.Port()))
-	}
-	return addr.String()
-}
-
-// splitHostPort is net.SplitHostPort for numeric ports.
-func splitHostPort(text string) (string, uint16, error) {
-	host, portText, err := net.SplitHostPort(text)
-	if err != nil {
-		return "", 0, fmt.Errorf("%q is not host:port, such as 127.0.0.1:5625 or [::1]:5625", text)
-	}
-	port, err := strconv.ParseUint(portText, 10, 16)
-	if err != nil {
-		return "", 0, fmt.Errorf("%q: the port must be a number from 0 to 65535", text)
-	}
-	return host, uint16(port), nil
-}
-
-// addrsConflict reports whether listening on a would prevent listening on b.
-func addrsConflict(a, b netip.AddrPort) bool {
-	return a.Port() != 0 && a.Port() == b.Port() &&
-		(config.ListenAddrCovers(a.Addr(), b.Addr()) || config.ListenAddrCovers(b.Addr(), a.Addr()))
-}
-
-// isLoopback reports whether host is a loopback address, which other machines cannot dial.
-func isLoopback(host string) bool {
-	if host == "localhost" {
-		return true
-	}
-	addr, err := netip.ParseAddr(host)
-	return err == nil && addr.Unmap().IsLoopback()
-}
 
 // isAssignedToMachine reports whether addr is assigned to this machine, by trying to listen on it. If listening fails for
 // an unrelated reason, it returns true.

@@ -122,7 +122,7 @@ func TestShow_ElectionName_NeedsNoKindFlag(t *testing.T) {
 }
 
 func TestServe_AdminSocketPathTooLong_Warns(t *testing.T) {
-	long := "/" + strings.Repeat("x", maxSocketPathLen-len("/"+config.AdminSocketName))
+	long := "/" + strings.Repeat("x", config.MaxSocketPathLen-len("/"+config.AdminSocketName))
 	cfg := mustServe(t, nil, "--data-dir", long)
 	mustContain(t, strings.Join(cfg.Warnings, "\n"), "is too long for a socket", "choose a shorter --data-dir")
 	if w := mustServe(t, nil, "--bootstrap-expect", "1", "--data-dir", long[:len(long)-1]).Warnings; len(w) > 0 {

@@ -15,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sidelock/sidelock/cli/internal/flags"
 	"github.com/sidelock/sidelock/internal/alarm"
 	"github.com/sidelock/sidelock/internal/discover"
 	"github.com/sidelock/sidelock/server/config"
@@ -197,8 +198,7 @@ func TestServe_WildcardPeerAddr_AdvertisesOutgoingInterface(t *testing.T) {
 }
 
 func TestServe_NoHostName_NamesFlag(t *testing.T) {
-	err := (&serveCommand{}).validateNodeName(&invocation{host: hostEnv{
-		hostname: func() (string, error) { return "", errors.New("no name") }}})
+	err := new(config.Serve).Validate(flags.Origins{}, nil, func() (string, error) { return "", errors.New("no name") })
 	if err == nil {
 		t.Fatal("no error")
 	}
@@ -216,10 +216,6 @@ func TestServe_NoRoute_WaitsForNetwork(t *testing.T) {
 			return netip.MustParseAddr("10.1.2.3"), nil
 		}}
 		cfg := serveCommand{Serve: config.Serve{PeerAddr: ":5626"}}
-		cfg.advertiseOutgoingAddr(h)
-		if cfg.advertiseErr == nil || cfg.PeerAdvertise != "" {
-			t.Fatalf("%+v", cfg)
-		}
 		var logged strings.Builder
 		log := logging.New(&logged, "info", logging.FormatText)
 		stopped, stop := context.WithCancel(t.Context())
@@ -244,6 +240,7 @@ func TestServe_AddressAssignedLate_Waits(t *testing.T) {
 			}}
 			var logged strings.Builder
 			cfg := serveCommand{Serve: late}
+			cfg.PeerAdvertise = "10.0.0.1:5626"
 			if !cfg.awaitNetwork(t.Context(), h, logging.New(&logged, "info", logging.FormatText)) || time.Since(booted) != time.Minute {
 				t.Errorf("%+v: awaitNetwork returned %s after boot, want true after 1m", late, time.Since(booted))
 			}

@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"context"
+
 	"github.com/sidelock/sidelock/internal/version"
 )
 
@@ -8,4 +10,6 @@ import (
 type versionCommand struct{}
 
 // Run prints the build information.
-func (*versionCommand) Run(inv *invocation) error { return version.Get().Print(inv.stdout) }
+func (*versionCommand) Run(_ context.Context, inv *invocation) error {
+	return version.Get().Print(inv.stdout)
+}

@@ -1,7 +1,7 @@
 // Package config defines the configuration of a node. It is not intended for use by other modules, and any release may
 // change it.
 //
-// The struct tags of [Serve] define command-line flags. Their format is documented at addFlags in package cli.
+// The struct tags of [Serve] define command-line flags. Their format is documented in package cli/internal/flags.
 package config
 
 import (
@@ -11,9 +11,8 @@ import (
 	"github.com/sidelock/sidelock/internal/alarm"
 )
 
-// Serve is the configuration of a node: the flags of `sidelock serve` and the values that package cli derives from
-// them. Package cli has validated that all fields are in range and consistent, but ports may still be in use and
-// files may be missing.
+// Serve is the configuration of a node: the flags of `sidelock serve` and the values that are derived from them.
+// After [Serve.Validate], all fields are in range and consistent, but ports may still be in use and files may be missing.
 type Serve struct {
 	Config string `flag:"config" placeholder:"FILE" help:"YAML file with any of these settings. Its keys are the flag names."`
 

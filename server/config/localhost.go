@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// ListenAddrCovers reports whether a listener bound to a also accepts connections to b.
-func ListenAddrCovers(a, b netip.Addr) bool {
+// listenAddrCovers reports whether a listener bound to a also accepts connections to b.
+func listenAddrCovers(a, b netip.Addr) bool {
 	if a.IsUnspecified() {
 		return a.Is6() || b.Is4() // [::] accepts IPv4 too, but 0.0.0.0 does not accept IPv6
 	}
@@ -23,13 +23,13 @@ func MissingLoopbacks(addrs []netip.AddrPort) (missing []netip.AddrPort) {
 	for _, a := range addrs {
 		served := func(loopback netip.Addr) bool {
 			return slices.ContainsFunc(addrs, func(b netip.AddrPort) bool {
-				return a.Port() == b.Port() && ListenAddrCovers(b.Addr(), loopback)
+				return a.Port() == b.Port() && listenAddrCovers(b.Addr(), loopback)
 			})
 		}
 		switch {
-		case ListenAddrCovers(a.Addr(), v4) && !served(v6):
+		case listenAddrCovers(a.Addr(), v4) && !served(v6):
 			missing = append(missing, netip.AddrPortFrom(v6, a.Port()))
-		case ListenAddrCovers(a.Addr(), v6) && !served(v4):
+		case listenAddrCovers(a.Addr(), v6) && !served(v4):
 			missing = append(missing, netip.AddrPortFrom(v4, a.Port()))
 		}
 	}

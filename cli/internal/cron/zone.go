@@ -2,7 +2,9 @@ package cron
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -26,21 +28,61 @@ func CutZonePrefix(text string) (prefix, rest string) {
 	return prefix, strings.Join(words, " ")
 }
 
-// LoadZone loads a time zone given its name or the absolute path of its file, as $TZ accepts them.
-func LoadZone(name string) (Zone, error) {
+// ZoneSources holds the sources of the time zone of a schedule that names none.
+type ZoneSources struct {
+	Env      map[string]string // the environment variables
+	ZoneFile string            // normally /etc/localtime
+	Local    *time.Location    // used if ZoneFile does not exist
+}
+
+// ChooseZone returns the zone named by the schedule's prefix, $CRON_TZ or $TZ, in that order, and otherwise
+// the machine's. Unlike time.Local, it does not fall back to UTC if the zone cannot be loaded. envVar is the
+// variable that selected the zone, if any.
+func (s ZoneSources) ChooseZone(prefix string) (zone Zone, envVar string, err error) {
+	if _, name, found := strings.Cut(prefix, "="); found {
+		zone, err = loadZone(name)
+		return zone, "", err
+	}
+	for _, variable := range []string{"CRON_TZ", "TZ"} {
+		if name := s.Env[variable]; name != "" {
+			zone, err := loadZone(name)
+			if err != nil {
+				return zone, variable, fmt.Errorf("$%s: %w", variable, err)
+			}
+			return zone, variable, nil
+		}
+	}
+	zone, err = s.MachineZone()
+	return zone, "", err
+}
+
+// MachineZone returns the time zone of a process that has no $TZ, such as the cron daemon.
+func (s ZoneSources) MachineZone() (Zone, error) {
+	zone, err := loadZoneFile(s.ZoneFile)
+	switch {
+	case !errors.Is(err, fs.ErrNotExist):
+		return zone, err
+	case s.Env["TZ"] != "":
+		return newZone(time.UTC, ""), nil
+	}
+	return newZone(s.Local, ""), nil // UTC, except on Windows
+}
+
+// loadZone loads a time zone given its name or the absolute path of its file, as $TZ accepts them.
+func loadZone(name string) (Zone, error) {
 	if name = strings.TrimPrefix(name, ":"); filepath.IsAbs(name) {
-		return LoadZoneFile(name)
+		return loadZoneFile(name)
 	}
 	location, err := time.LoadLocation(name)
 	if err != nil || name == "" || name == "Local" {
 		return Zone{}, fmt.Errorf("unknown time zone %q", name)
 	}
-	return NewZone(location, name), nil
+	return newZone(location, name), nil
 }
 
-// LoadZoneFile loads a time zone from a TZif file. It knows the zone's name if the file is in a zoneinfo directory,
+// loadZoneFile loads a time zone from a TZif file. It knows the zone's name if the file is in a zoneinfo directory,
 // or is a symbolic link into one.
-func LoadZoneFile(path string) (Zone, error) {
+func loadZoneFile(path string) (Zone, error) {
 	data, err := os.ReadFile(path)
 	if err != nil {
 		return Zone{}, fmt.Errorf("failed to load time zone: %w", err)
@@ -54,11 +96,11 @@ func LoadZoneFile(path string) (Zone, error) {
 	if !found {
 		_, name, _ = strings.Cut(target, "zoneinfo/")
 	}
-	return NewZone(location, name), nil
+	return newZone(location, name), nil
 }
 
-// NewZone returns a zone with a normalized name. UTC has many names, and often none.
-func NewZone(location *time.Location, name string) Zone {
+// newZone returns a zone with a normalized name. UTC has many names, and often none.
+func newZone(location *time.Location, name string) Zone {
 	switch {
 	case isUTC(location):
 		name = "UTC"

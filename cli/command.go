@@ -1,0 +1,61 @@
+package cli
+
+import (
+	"context"
+	"strings"
+
+	"github.com/sidelock/sidelock/cli/internal/flags"
+	"github.com/spf13/cobra"
+)
+
+// command is a pointer to a struct whose tagged fields are its flags; see [flags.Add].
+type command interface {
+	// Run executes the command. The first SIGINT or SIGTERM cancels ctx, unless the command is a [signalHandler].
+	Run(ctx context.Context, inv *invocation) error
+}
+
+// signalHandler is a command that receives from invocation.shutdownSignals itself.
+type signalHandler interface{ handlesSignals() }
+
+// argumentReceiver must be implemented by every command whose usage line has positional arguments.
+type argumentReceiver interface {
+	// setArguments is called before Run if there are arguments. Their number matches the usage line.
+	setArguments(args []string)
+}
+
+// nameArgument is embedded by a command whose only argument is a name.
+type nameArgument struct{ Name string }
+
+func (a *nameArgument) setArguments(args []string) { a.Name = args[0] }
+
+// fileArgument is embedded by a command whose only argument is a path.
+type fileArgument struct{ File string }
+
+func (a *fileArgument) setArguments(args []string) { a.File = args[0] }
+
+// newCommand connects a cobra command to its implementation, and returns cmd.
+func (inv *invocation) newCommand(impl command, cmd *cobra.Command) *cobra.Command {
+	flags.Add(cmd, impl)
+	if !takesChildCommand(cmd) && !strings.Contains(cmd.Use, "FILE") {
+		cmd.ValidArgsFunction = cobra.NoFileCompletions
+	}
+	cmd.Args = validateArguments
+	cmd.PreRunE = func(*cobra.Command, []string) error { return inv.flags.Load(cmd.Flags(), inv.env) }
+	cmd.RunE = func(_ *cobra.Command, args []string) error {
+		inv.commandPath = cmd.CommandPath()
+		if cmd.Name() != "serve" && cmd.Name() != "doctor" { // these two print warnings in their own format
+			inv.flushWarnings()
+		}
+		args, inv.childArgs = splitArguments(cmd, args)
+		if len(args) > 0 {
+			impl.(argumentReceiver).setArguments(args)
+		}
+		if _, ok := impl.(signalHandler); ok {
+			return impl.Run(context.Background(), inv)
+		}
+		ctx, stop := withSignalCancel(context.Background(), inv.shutdownSignals, func() { inv.exit(ExitFailed) })
+		defer stop()
+		return impl.Run(ctx, inv)
+	}
+	return cmd
+}
