@@ -290,6 +290,10 @@ func (s *Sidecar) handleBlockingQuery(w http.ResponseWriter, r *http.Request, st
 }
 
 func (s *Sidecar) handleSetCandidateValue(w http.ResponseWriter, r *http.Request) {
+	if prob := validateCandidateValue(r.FormValue("value")); prob != nil {
+		writeJSON(w, prob.Status, prob)
+		return
+	}
 	s.cluster.mutateAndSettle(func() {
 		p := s.cluster.findClaim(leaseFromRequest(r))
 		if p == nil {

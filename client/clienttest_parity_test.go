@@ -1,0 +1,182 @@
+package client_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/client"
+	"github.com/sidelock/sidelock/client/clienttest"
+	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/test/support/testcluster"
+	"github.com/sidelock/sidelock/test/support/testenv"
+)
+
+// A parityScenario uses resources whose names start with the name of the test, and returns the error of its last call.
+type parityScenario func(*testing.T, *client.Client) error
+
+// Package clienttest cannot import the server's limits, so this test tries the values on both sides of each one.
+func TestClienttest_RespondsLikeRealSidecar(t *testing.T) {
+	node := testcluster.Start(t, 1).Nodes[0]
+	compare := func(name string, scenario parityScenario) {
+		t.Run(name, func(t *testing.T) {
+			c, err := client.New("http://"+node.API, client.WithRetryTimeout(testenv.Timeout))
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer c.Close()
+			want := describeResponse(t, scenario(t, c))
+			if got := describeResponse(t, scenario(t, clienttest.New(t).Client())); got != want {
+				t.Errorf("clienttest responds with %s, but a real sidecar with %s", got, want)
+			}
+		})
+	}
+	for excess, side := range []string{"at limit", "past limit"} {
+		for name, scenario := range limitScenarios(excess) {
+			compare(name+" "+side, scenario)
+		}
+	}
+	for name, o := range map[string]client.LockOptions{
+		"negative limit":                  {Limit: -2},
+		"negative attempts":               {Round: "monday", MaxAttempts: -1},
+		"negative start delay":            {Round: "monday", StartDelay: -time.Second},
+		"next run in the past":            {Round: "monday", NextRunIn: -time.Second},
+		"round with limit of one":         {Round: "monday", Limit: 1},
+		"round on semaphore":              {Round: "monday", Limit: 2},
+		"round on shared lock":            {Round: "monday", Limit: client.NoLimit},
+		"retry window without schedule":   {Round: "monday", RetryWindow: time.Minute},
+		"attempts without round":          {MaxAttempts: 3},
+		"rerun without round":             {Rerun: true},
+		"job without round":               {Job: "report"},
+		"schedule without round":          {Schedule: "daily"},
+		"previous schedule without round": {PreviousSchedule: "daily"},
+		"next run without round":          {NextRunIn: time.Hour},
+		"start delay without round":       {StartDelay: time.Second},
+		"non-ASCII owner":                 {Owner: "café 1"},
+		"newline in owner":                {Owner: "web-0\n"},
+		"newline in round":                {Round: "monday\n"},
+		"newline in metadata":             {Metadata: map[string]string{"commit": "abc\n"}},
+		"empty metadata key":              {Metadata: map[string]string{"": "abc"}},
+	} {
+		compare(name, lockScenario(o))
+	}
+	compare("newline in name", lockAllScenario("a\n"))
+	compare("duplicate name", lockAllScenario("a", "b", "a"))
+	compare("newline in candidate value", campaignScenario("web-0\n", 0))
+	compare("newline in changed candidate value", func(t *testing.T, c *client.Client) error {
+		l, err := c.Campaign(t.Context(), t.Name(), "", client.LeaseOptions{TTL: time.Hour})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer l.Release(t.Context())
+		return l.SetValue(t.Context(), "web-0\n")
+	})
+
+	hold := func(t *testing.T, c *client.Client, name, round string) *client.Lock {
+		l, err := c.TryLock(t.Context(), name, client.LockOptions{Round: round, TTL: time.Hour})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return l
+	}
+	compare("finished round while the next one runs", func(t *testing.T, c *client.Client) error {
+		if err := hold(t, c, t.Name(), "monday").ReleaseWithExitCode(t.Context(), 0); err != nil {
+			t.Fatal(err)
+		}
+		defer hold(t, c, t.Name(), "tuesday").Release(t.Context())
+		return lockScenario(client.LockOptions{Round: "monday"})(t, c)
+	})
+	compare("second of two locks is held", func(t *testing.T, c *client.Client) error {
+		defer hold(t, c, t.Name()+"b", "").Release(t.Context())
+		return lockAllScenario("a", "b")(t, c)
+	})
+}
+
+// limitScenarios returns scenarios that each exceed one of the server's limits by excess units.
+func limitScenarios(excess int) map[string]parityScenario {
+	extraTime := time.Duration(excess) * time.Millisecond
+	text := func(limit int) string { return strings.Repeat("x", limit+excess) }
+	metadata := map[string]string{}
+	for i := range lease.MaxMetadataPairs + excess {
+		metadata[strconv.Itoa(i)] = "x"
+	}
+	scenarios := map[string]parityScenario{
+		"priority":        campaignScenario("", lease.MaxPriority+excess),
+		"candidate value": campaignScenario(text(lease.MaxClaimValueBytes), 0),
+	}
+	var names []string
+	for i := range lease.MaxLocksPerAcquire + excess {
+		names = append(names, strconv.Itoa(i))
+	}
+	scenarios["lock count"] = lockAllScenario(names...)
+	for name, o := range map[string]client.LockOptions{
+		"short TTL":          {TTL: lease.MinTTL - extraTime},
+		"long TTL":           {TTL: lease.MaxTTL + extraTime},
+		"holders":            {Limit: lease.MaxHolders + excess},
+		"owner":              {Owner: text(lease.MaxOwnerLen)},
+		"metadata keys":      {Metadata: metadata},
+		"metadata size":      {Metadata: map[string]string{"k": text(lease.MaxMetadataBytes - 1)}},
+		"round":              {Round: text(lease.MaxRoundNameLen)},
+		"attempts":           {Round: "monday", MaxAttempts: lease.MaxRoundAttempts + excess},
+		"job":                {Round: "monday", Job: text(lease.MaxJobLen)},
+		"schedule":           {Round: "monday", Schedule: text(lease.MaxScheduleLen)},
+		"previous schedule":  {Round: "monday", PreviousSchedule: text(lease.MaxScheduleLen)},
+		"short retry window": {Round: "monday", Schedule: "daily", RetryWindow: time.Second - extraTime},
+		"long retry window":  {Round: "monday", Schedule: "daily", RetryWindow: lease.RoundHistoryTTL + extraTime},
+	} {
+		scenarios[name] = lockScenario(o)
+	}
+	return scenarios
+}
+
+func lockScenario(o client.LockOptions) parityScenario {
+	return func(t *testing.T, c *client.Client) error {
+		l, err := c.TryLock(t.Context(), t.Name(), o)
+		if err == nil {
+			_ = l.Release(t.Context())
+		}
+		return err
+	}
+}
+
+func lockAllScenario(suffixes ...string) parityScenario {
+	return func(t *testing.T, c *client.Client) error {
+		var names []string
+		for _, suffix := range suffixes {
+			names = append(names, t.Name()+suffix)
+		}
+		l, err := c.TryLockAll(t.Context(), names, client.LeaseOptions{})
+		if err == nil {
+			_ = l.Release(t.Context())
+		}
+		return err
+	}
+}
+
+func campaignScenario(value string, priority int) parityScenario {
+	return func(t *testing.T, c *client.Client) error {
+		ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
+		defer cancel()
+		l, err := c.Campaign(ctx, t.Name(), value, client.LeaseOptions{Priority: priority})
+		if err == nil {
+			_ = l.Release(t.Context())
+		}
+		return err
+	}
+}
+
+func describeResponse(t *testing.T, err error) string {
+	t.Helper()
+	if err == nil || errors.Is(err, client.ErrLost) { // on a slow machine, a short TTL can expire during the acquire
+		return "success"
+	}
+	var e *client.Error
+	if !errors.As(err, &e) {
+		t.Fatal(err)
+	}
+	return fmt.Sprintf("%s and %d holders", e.Code, len(e.Holders))
+}
