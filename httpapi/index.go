@@ -7,6 +7,7 @@ import (
 
 	"github.com/gin-gonic/gin"
 	"github.com/sidelock/sidelock/api"
+	"github.com/sidelock/sidelock/httpapi/bind"
 )
 
 // serveEndpointList lists the endpoints that are currently available. It helps new users explore the API, and lets newer
@@ -47,7 +48,7 @@ func (a *API) listEndpoints() []api.Endpoint {
 			Params:      params,
 		}
 		for _, name := range params {
-			if slices.Contains(betaParams, name) {
+			if bind.IsBeta(name) {
 				endpoint.BetaParams = append(endpoint.BetaParams, name)
 			}
 		}
@@ -58,12 +59,6 @@ func (a *API) listEndpoints() []api.Endpoint {
 		}
 	}
 	return append(core, others...)
-}
-
-// betaParams lists the parameters of priorities and rounds, which otherwise stable endpoints accept.
-var betaParams = []string{
-	"priority", "round", "max_attempts", "next_run_in", "job", "schedule", "previous_schedule", "start_delay",
-	"retry_window", "rerun", "exit_code", "not_started",
 }
 
 // exampleCurl returns a curl command that works on this listener. The user must fill in the API key.

@@ -80,6 +80,19 @@ func TestDecode_InvalidParameter_IsNamed(t *testing.T) {
 	}
 }
 
+func TestDecode_UnknownParameter_ListsStableParameters(t *testing.T) {
+	_, p := decodeString("tll=1s", "", "")
+	for word, want := range map[string]bool{"ttl": true, "token": true, "GET /": true, "round": false, "priority": false} {
+		if strings.Contains(p.Detail, word) != want {
+			t.Errorf("%q mentions %s: got %t, want %t", p.Detail, word, !want, want)
+		}
+	}
+	_, p = SchemaFor[service.RenewRequest]().JSON([]byte(`{"tll":"1s"}`), new(service.RenewRequest))
+	if strings.Contains(p.Detail, "beta") {
+		t.Errorf("%q mentions beta parameters, but the endpoint has none", p.Detail)
+	}
+}
+
 func TestDecode_DefaultContentTypes_AcceptFormAndJSON(t *testing.T) {
 	for client, contentType := range map[string]string{
 		"curl":                   formMediaType,

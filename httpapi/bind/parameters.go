@@ -102,6 +102,15 @@ var parameters = []Param{
 	stringParam("to", lease.InvalidOwner, lease.ValidateOwner),
 }
 
+// betaParams lists the parameters of priorities and rounds, which otherwise stable endpoints accept.
+var betaParams = []string{
+	"priority", "round", "max_attempts", "next_run_in", "job", "schedule", "previous_schedule", "start_delay",
+	"retry_window", "rerun", "exit_code", "not_started",
+}
+
+// IsBeta reports whether the named parameter may change in a minor release, even on a stable endpoint.
+func IsBeta(name string) bool { return slices.Contains(betaParams, name) }
+
 func acceptAny(s string) (value, msg string) { return s, "" }
 
 // parseNextRunIn parses the time until a scheduled job's next run, and returns it as an absolute time.
