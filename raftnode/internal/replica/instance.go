@@ -209,9 +209,9 @@ func (inst *Instance) awaitTransfer() {
 //   - The state machine waits for the sync before applying an entry ([fsm.Apply]), so the entry has no visible
 //     effect until then.
 //   - Until the sync, no other node learns that the entry is committed ([Instance.CommitIndex], and clampCommitIndex in
-//     package peer).
+//     package rafttransport).
 //   - If the node becomes a follower in the meantime, it acknowledges the entry only after the sync
-//     (delayResponseUntilDurable in package peer).
+//     (delayResponseUntilDurable in package rafttransport).
 //
 // These rules do not protect other kinds of entries, because raft itself acts on their commitment: it allows a
 // configuration change as soon as the previous change and the term's first entry are committed. Those entries are
