@@ -108,6 +108,9 @@ func TestRun_CommandOutlivesOnLost_RunsItAgain(t *testing.T) {
 	}
 	close(s.nextRelease(t).proceed) // only after a successful run
 	p.wantExit(255)
+	if strings.Contains(p.log.String(), "may still be running") {
+		t.Errorf("false warning after a successful last run:\n%s", p.log)
+	}
 }
 
 // A file stands for remote work. The command starts it during the first run of the hook, which outlasts the command.

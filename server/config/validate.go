@@ -112,7 +112,7 @@ func (v *validator) validateNumericFlags() error {
 	}
 	var drain error
 	if v.DrainTimeout < 0 || v.DrainTimeout > maxDrainTimeout {
-		drain = v.flags.Errorf("drain-timeout", "%s is not between 0s and %gh", v.DrainTimeout, maxDrainTimeout.Hours())
+		drain = v.flags.Errorf("drain-timeout", "is not between 0s and %gh", maxDrainTimeout.Hours())
 	}
 	return errors.Join(
 		voters,
