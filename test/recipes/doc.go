@@ -8,5 +8,6 @@
 // faults that a page cannot show.
 //
 // The tests that run commands have the build tag e2e. They need bash, curl, jq, python3, setpriv, setsid, timeout and
-// PostgreSQL. The tests of the client examples also need node and java.
+// PostgreSQL. The tests of the client examples also need node and java, and those of the Python schedulers need
+// python3-celery and python3-apscheduler.
 package recipes

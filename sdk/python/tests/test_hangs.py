@@ -96,24 +96,14 @@ class GeventTest(TestCase):
         output = self.run_script("""
             from gevent import monkey
             monkey.patch_all()
-            import contextlib, datetime, logging, signal, sys, gevent, support, sidelock
-            from sidelock._scheduling.pool import Pool
-            from sidelock._scheduling.runner import Job, Runner
-            from sidelock._scheduling.schedules import IntervalSchedule
+            import contextlib, logging, signal, sys, gevent, support, sidelock
             signal.signal(signal.SIGINT, signal.default_int_handler)
             signal.signal(signal.SIGTERM, lambda *_: sys.exit())
             client = sidelock.Client(unavailable_timeout=60)
-            runner = Runner(sys.argv[1], client, 1, support.LONG_TTL)
-            runner.start()
 
             def interrupt(*_):
                 if pending:
                     signal.raise_signal(pending.pop())
-                return contextlib.nullcontext(id)
-
-            def submit(name, prepare):
-                runner.submit(Job(name, "f", IntervalSchedule(datetime.timedelta(seconds=1)), prepare, Pool(1)), 1000)
-                support.eventually(lambda: not runner.queues)
 
             def lose(callback):
                 with contextlib.suppress(sidelock.LockLostError), client.lock(sys.argv[1], ttl=600) as grant:
@@ -129,8 +119,6 @@ class GeventTest(TestCase):
                 for place, start in {
                     "log": lambda: lose(id),
                     "on_lost": lambda: lose(interrupt),
-                    "job": lambda: submit(f"job{number}", lambda: contextlib.nullcontext(interrupt)),
-                    "prepare": lambda: submit(f"prepare{number}", interrupt),
                 }.items():
                     pending, task = [number], gevent.spawn(start)
                     try:
@@ -139,9 +127,8 @@ class GeventTest(TestCase):
                     except (KeyboardInterrupt, SystemExit) as error:
                         print(type(error).__name__)
                         task.get()
-            submit("exit", lambda: contextlib.nullcontext(sys.exit))  # only fails the tick
         """, "/usr/bin/python3")
-        self.assertEqual(output, 4 * ["KeyboardInterrupt"] + 4 * ["SystemExit"])
+        self.assertEqual(output, 2 * ["KeyboardInterrupt"] + 2 * ["SystemExit"])
 
 
 class NestingTest(TestCase):

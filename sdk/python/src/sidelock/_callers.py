@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import sys
 import threading
-import traceback
 from collections.abc import Callable
 from typing import Any
 
@@ -47,18 +46,6 @@ def new_thread(name: str, target: Callable[[], object], *, daemon: bool = True) 
             forward_exit(error)
 
     return threading.Thread(target=run, name=name, daemon=daemon)
-
-
-def is_from_signal(error: BaseException) -> bool:
-    """Reports whether a signal handler raised the error. A handler receives its caller's frame as an argument."""
-    frames = [frame for frame, _ in traceback.walk_tb(error.__traceback__)]
-    for caller, frame in zip(frames, frames[1:]):
-        for value in list(frame.f_locals.values()):
-            if value is caller or type(value) is tuple and value and value[-1] is caller:
-                return True
-    if isinstance(error, KeyboardInterrupt):  # the default handler has no frame
-        return True
-    return error.__context__ is not None and is_from_signal(error.__context__)  # a lost block replaces the exit
 
 
 def has_ended(reference: CallerRef) -> bool:

@@ -319,11 +319,6 @@ class Grant(_BaseGrant):
             self._fail_unconfirmed_round(exit_code)
             hold.released.set(hold.stall_error())
 
-    def _release_unstarted(self) -> None:
-        """Releases the grant without recording an attempt at its round."""
-        self._hold.manager.post(self._hold.abandon, self._hold)
-        self._await_release(None)
-
     def __enter__(self) -> Grant:
         if self._has_ended():  # it was lost between the acquire and the block
             self._refuse_block()

@@ -1,1 +1,0 @@
-"""What sidelock.celery and sidelock.apscheduler have in common."""
