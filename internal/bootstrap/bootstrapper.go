@@ -417,7 +417,7 @@ func (b *Bootstrapper) logWaitReason(reason string) {
 	if reason == b.lastLoggedReason {
 		return
 	}
-	if allowed, _ := b.waitLogLimiter.Allow(waitLogMessage); allowed {
+	if b.waitLogLimiter.Allow(waitLogMessage) {
 		b.lastLoggedReason = reason
 		b.cfg.Logger.Info(waitLogMessage, "reason", reason)
 	}

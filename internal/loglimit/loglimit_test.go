@@ -11,23 +11,22 @@ func TestLimiter_LimitsEachKeyPerInterval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := New(2, time.Minute)
 		for i, step := range []struct {
-			after      time.Duration
-			key        string
-			allowed    bool
-			suppressed int
+			after   time.Duration
+			key     string
+			allowed bool
 		}{
-			{0, "a", true, 0},
-			{0, "a", true, 0},
-			{0, "a", false, 0},
-			{0, "b", true, 0},
-			{59 * time.Second, "a", false, 0},
-			{time.Second, "a", true, 2},
-			{0, "a", true, 0},
-			{0, "b", true, 0},
+			{0, "a", true},
+			{0, "a", true},
+			{0, "a", false},
+			{0, "b", true},
+			{59 * time.Second, "a", false},
+			{time.Second, "a", true},
+			{0, "a", true},
+			{0, "b", true},
 		} {
 			time.Sleep(step.after)
-			if allowed, suppressed := l.Allow(step.key); allowed != step.allowed || suppressed != step.suppressed {
-				t.Errorf("step %d: got %t, %d, want %t, %d", i, allowed, suppressed, step.allowed, step.suppressed)
+			if allowed := l.Allow(step.key); allowed != step.allowed {
+				t.Errorf("step %d: got %t, want %t", i, allowed, step.allowed)
 			}
 		}
 	})
@@ -36,7 +35,7 @@ func TestLimiter_LimitsEachKeyPerInterval(t *testing.T) {
 func TestLimiter_ManyKeys_BoundsMemory(t *testing.T) {
 	l := New(1, time.Minute)
 	for i := range 3 * maxKeys {
-		if allowed, _ := l.Allow(strconv.Itoa(i)); !allowed {
+		if !l.Allow(strconv.Itoa(i)) {
 			t.Fatalf("the first line with key %d was suppressed", i)
 		}
 	}

@@ -354,7 +354,7 @@ func isDisconnectError(err error) bool {
 // rejectionLogInterval. If not, it records the rejection. A rejected node retries indefinitely, and would flood the log
 // without this check.
 func (m *Mux) isRepeatedRejection(peer string, code RejectionCode) bool {
-	allowed, _ := m.rejectionLogLimiter.Allow(peer + " " + string(code))
+	allowed := m.rejectionLogLimiter.Allow(peer + " " + string(code))
 	return !allowed
 }
 

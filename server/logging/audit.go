@@ -32,7 +32,7 @@ var errAuditFileDeleted = errors.New("the open file has been deleted")
 
 // OpenAuditLog opens the audit log, if one is configured. A slow disk never delays a lock operation: lines are
 // buffered in memory, and those that overflow the buffer are dropped and counted. The returned function flushes the
-// buffer and stops monitoring the log.
+// counts of suppressed records and the buffer, and stops monitoring the log.
 //
 // It sets cfg.AuditLogger and cfg.AuditRecordsDropped, and returns an error if the file cannot be opened. Later failures
 // go to log and cfg.Alarms.
@@ -57,7 +57,8 @@ func OpenAuditLog(cfg *config.Serve, stdout io.Writer, flushTimeout time.Duratio
 		cfg.Alarms.RaiseFor(alarm.AuditRecordsDropped, auditDropAlarmTTL, "audit records were dropped in the last 15 minutes; "+
 			"check that the audit log is writable and that its disk or reader keeps up")
 	}
-	cfg.AuditLogger = New(lines, "info", FormatJSON).With("node", cfg.Node)
+	handler := newHandler(lines, "info", FormatJSON)
+	cfg.AuditLogger = slog.New(handler).With("node", cfg.Node)
 	cfg.AuditRecordsDropped = lines.totalDropped.Load
 	if f.hasPartialLine { // a full disk or a crash has left it, so records were lost
 		cfg.AuditLogger.Error("records_dropped")
@@ -66,6 +67,7 @@ func OpenAuditLog(cfg *config.Serve, stdout io.Writer, flushTimeout time.Duratio
 	go f.keepAlarmCurrent(ctx, lines, slog.New(slog.NewJSONHandler(f, nil)).With("node", cfg.Node))
 	return func() {
 		stop()
+		handler.limiter.Flush()
 		lines.Flush()
 	}, nil
 }

@@ -36,20 +36,28 @@ func OpenNodeLog(cfg *config.Serve, w io.Writer, flushTimeout time.Duration) (lo
 		cfg.Alarms.RaiseFor(alarm.LogLinesDropped, logDropAlarmTTL, "log lines were dropped in the last 15 minutes; "+
 			"check the program or file that receives this node's standard error")
 	}
-	log = New(lines, cfg.LogLevel, cfg.LogFormat)
-	return log, lines.Flush
+	handler := newHandler(lines, cfg.LogLevel, cfg.LogFormat)
+	log = slog.New(handler)
+	return log, func() {
+		handler.limiter.Flush()
+		lines.Flush()
+	}
 }
 
 // New returns a logger that writes records at or above level, one per line. Repeated warnings and errors are
 // rate limited.
 func New(w io.Writer, level, format string) *slog.Logger {
+	return slog.New(newHandler(w, level, format))
+}
+
+func newHandler(w io.Writer, level, format string) rateLimitedLogHandler {
 	var minLevel slog.Level
 	_ = minLevel.UnmarshalText([]byte(level)) // --log-level accepts only slog's level names
 	options := &slog.HandlerOptions{Level: minLevel, ReplaceAttr: normalizeLogAttr}
 	if format == FormatJSON {
-		return slog.New(newRateLimitedLogHandler(slog.NewJSONHandler(w, options)))
+		return newRateLimitedLogHandler(slog.NewJSONHandler(w, options))
 	}
-	return slog.New(newRateLimitedLogHandler(slog.NewTextHandler(w, options)))
+	return newRateLimitedLogHandler(slog.NewTextHandler(w, options))
 }
 
 // normalizeLogAttr drops empty strings and joins the lines of a multiline error with semicolons.
@@ -71,15 +79,15 @@ const (
 	logRepeatWindow = time.Minute
 )
 
-// rateLimitedLogHandler logs at most maxLogRepeats identical warnings or errors per logRepeatWindow. When the message
-// is next logged, the line includes the number of suppressed repeats.
+// rateLimitedLogHandler logs at most maxLogRepeats identical warnings or errors per logRepeatWindow. By the end of
+// the window, it also logs the last suppressed record, with the number of the others in "not_logged".
 type rateLimitedLogHandler struct {
 	slog.Handler
 	limiter        *loglimit.Limiter
 	callerIdentity string // from the attributes given to With; see callerIdentityFromAttrs
 }
 
-func newRateLimitedLogHandler(h slog.Handler) slog.Handler {
+func newRateLimitedLogHandler(h slog.Handler) rateLimitedLogHandler {
 	return rateLimitedLogHandler{Handler: h, limiter: loglimit.New(maxLogRepeats, logRepeatWindow)}
 }
 
@@ -87,13 +95,15 @@ func (h rateLimitedLogHandler) Handle(ctx context.Context, r slog.Record) error 
 	if r.Level < slog.LevelWarn {
 		return h.Handler.Handle(ctx, r)
 	}
-	allowed, suppressed := h.limiter.Allow(logDedupKey(r) + h.callerIdentity)
-	if !allowed {
-		return nil
+	last := r.Clone() // the report outlives this call
+	report := func(suppressed int) {
+		if suppressed > 1 {
+			last.AddAttrs(slog.Int("not_logged", suppressed-1))
+		}
+		_ = h.Handler.Handle(ctx, last) // slog.Logger ignores this error too
 	}
-	if suppressed > 0 {
-		r = r.Clone()
-		r.AddAttrs(slog.Int("not_logged", suppressed))
+	if !h.limiter.AllowOrReport(logDedupKey(r)+h.callerIdentity, report) {
+		return nil
 	}
 	return h.Handler.Handle(ctx, r)
 }

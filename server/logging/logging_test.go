@@ -23,6 +23,7 @@ func TestLog_RetryLoop_IsRateLimited(t *testing.T) {
 		if lines := strings.Count(out.String(), "\n"); lines != maxLogRepeats+2 {
 			t.Errorf("%d lines:\n%s", lines, out.String())
 		}
+		log.Warn("cannot reach the peer", "err", "port 1 is closed")
 		time.Sleep(logRepeatWindow)
 		log.Warn("cannot reach the peer", "err", "port 1 is closed")
 		if !strings.Contains(out.String(), "not_logged=522") {

@@ -47,7 +47,7 @@ func (l *raftLogger) Accept(_ string, level hclog.Level, msg string, args ...any
 		return
 	}
 	if to > slog.LevelDebug {
-		if allowed, _ := l.limiter.Allow(msg); !allowed {
+		if !l.limiter.Allow(msg) {
 			return
 		}
 	}
