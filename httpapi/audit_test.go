@@ -51,22 +51,6 @@ func TestAudit_QueuedHold_RecordsGrantAndDisconnect(t *testing.T) {
 	})
 }
 
-func TestAudit_PollingCandidate_RecordsLeadershipOnce(t *testing.T) {
-	node, log := newFakeNode(), &safeBuffer{}
-	h := httpapi.New(httpapi.Config{Node: node, Keys: newKeyring(t, apitest.AuthFile),
-		AuditLogger: slog.New(slog.NewTextHandler(log, nil))}).Handler()
-	for _, leads := range []string{"", "team-a"} { // this sidecar learns it from the first renewal
-		node.leads = leads
-		r := withKey(formRequest("PUT", "/v1/elections/team-a?lease="+clientLeaseID, ""), apitest.TeamReadWriteKey)
-		if resp := doRequest(t, h, r); resp.StatusCode != 200 || node.lastCommand(t).Op != lease.OpRenew {
-			t.Errorf("status %d", resp.StatusCode)
-		}
-	}
-	if got := auditEvents(t, log, "team"); got != "granted " {
-		t.Error(got)
-	}
-}
-
 func TestAudit_Write_RecordsWriterTokenAndVersion(t *testing.T) {
 	node, log := newFakeNode(), &safeBuffer{}
 	node.do = func(_ context.Context, c lease.Command) (locks.TimedResult, error) {
@@ -104,6 +88,26 @@ func TestAudit_DeleteOfMissingValue_IsNotRecorded(t *testing.T) {
 		doRequest(t, h, withKey(formRequest("DELETE", "/v1/values/team-a", ""), apitest.TeamReadWriteKey))
 		if got := auditEvents(t, log, "team"); got != want {
 			t.Errorf("deleted %v: recorded %q", deleted, got)
+		}
+	}
+}
+
+func TestAudit_StandbyRenews_RecordsLeadershipOnce(t *testing.T) {
+	const leader, standby = clientLeaseID + "x", lease.ExplicitIDPrefix + clientLeaseID
+	for _, renewal := range []string{"/v1/leases/", "/v1/elections/pay.boss?lease="} {
+		f := newSharedGrantFixture(t)
+		f.call(t, bothAdminKey, "POST", "/v1/elections/pay.boss?lease="+leader, 201)
+		f.call(t, bothAdminKey, "PUT", renewal+leader, 200)
+		f.call(t, payKey, "POST", "/v1/leases?owner=second&lease="+standby, 201)
+		f.call(t, payKey, "POST", "/v1/elections/pay.boss?lease="+standby, 201)
+		f.call(t, payKey, "PUT", renewal+standby, 200)
+		f.call(t, bothAdminKey, "DELETE", "/v1/leases/"+leader, 200)
+		f.call(t, payKey, "PUT", renewal+standby, 200)
+		f.call(t, payKey, "PUT", renewal+standby, 200)
+		f.call(t, bothAdminKey, "PUT", "/v1/leases/"+clientLeaseID, 200) // an acquire has reported this multi-lock grant
+		want := `^.*granted key=both .*\n.*released .*\n.*granted key=pay .*election=pay.boss owner=second token=1003\n$`
+		if !regexp.MustCompile(want).MatchString(f.audit.String()) {
+			t.Errorf("PUT %s: got the records:\n%s", renewal, &f.audit)
 		}
 	}
 }

@@ -237,3 +237,73 @@ func TestKeyReload_AppliesNewKeysAndIgnoresInvalidFile(t *testing.T) {
 		t.Errorf("after a broken file: %d", got)
 	}
 }
+
+// laggingSubscription always has another event, so it never waits for its context.
+type laggingSubscription struct {
+	fakeSubscription
+	nextName func() string
+}
+
+func (s laggingSubscription) Next(context.Context) (events.Delivery, error) {
+	return events.Delivery{Events: []events.Event{{Event: lease.Event{Type: lease.EventGranted, Kind: lease.KindLock, Name: s.nextName()}}}}, nil
+}
+
+func TestKeyRevoked_LaggingEventStream_GetsNoFurtherEvents(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ring, node, names := newKeyring(t, apitest.AuthFile), newFakeNode(), make(chan string)
+		node.subscribe = func(context.Context, *events.ID, events.Filter) (events.Subscription, error) {
+			return laggingSubscription{nextName: func() string { return <-names }}, nil
+		}
+		s := dialStream(t, serve(t, httpapi.Config{Node: node, Keys: ring}), rawGet("/v1/events", apitest.TeamReadWriteKey))
+		defer close(names)
+		names <- "team-a.before"
+		s.line()
+		synctest.Wait()
+		loadKeys(t, ring, keysFileWithout(t, "team"))
+		names <- "team-a.after"
+		if rest, err := io.ReadAll(s.in); err != nil || len(rest) > 0 {
+			t.Errorf("after the revocation: %q, %v", rest, err)
+		}
+	})
+}
+
+// slowReader is a response writer that blocks every write of a body until resume is closed.
+type slowReader struct {
+	*httptest.ResponseRecorder
+	resume chan struct{}
+}
+
+func (w slowReader) Write(b []byte) (int, error) {
+	<-w.resume
+	return w.ResponseRecorder.Write(b)
+}
+
+func (slowReader) EnableFullDuplex() error { return nil }
+
+func TestKeyRevoked_SlowClient_StartsNoCommand(t *testing.T) {
+	for target, body := range map[string][2]string{
+		"/v1/pipeline":     {`{"id":1,"op":"acquire","name":"forbidden"}` + "\n", `{"id":2,"op":"acquire","name":"team-a"}` + "\n"},
+		"/v1/locks/team-a": {`{"ttl":`, `"1h"}`},
+	} {
+		t.Run(target, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				ring, node := newKeyring(t, apitest.AuthFile), newFakeNode()
+				in, out := io.Pipe()
+				r := withKey(httptest.NewRequest("POST", "http://localhost"+target, in), apitest.TeamReadWriteKey)
+				r.Header.Set("Content-Type", "application/json")
+				w := slowReader{httptest.NewRecorder(), make(chan struct{})}
+				go httpapi.New(httpapi.Config{Node: node, Keys: ring}).Handler().ServeHTTP(w, r)
+				_, _ = io.WriteString(out, body[0])
+				synctest.Wait()
+				loadKeys(t, ring, keysFileWithout(t, "team"))
+				_, _ = io.WriteString(out, body[1])
+				_ = out.Close()
+				synctest.Wait()
+				close(w.resume)
+				if node.proposed() > 0 {
+					t.Errorf("%s: the revoked key proposed %+v", target, node.lastCommand(t))
+				}
+			})
+		})
+	}
+}

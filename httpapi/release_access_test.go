@@ -18,6 +18,7 @@ import (
 
 const (
 	webAdminKey  = "web-admin-5c1d8e0f3a7b4926d1c8e5f2a9b3"
+	payKey       = "pay-writer-5c1d8e0f3a7b4926d1c8e5f2a9b3"
 	bothAdminKey = "both-admin-5c1d8e0f3a7b4926d1c8e5f2a9b3"
 
 	forceReleaseWeb = "/v1/locks/web.shared/holders/1001?message=stuck"
@@ -44,12 +45,16 @@ func newSharedGrantFixture(t *testing.T) *sharedGrantFixture {
 		}
 		return locks.TimedResult{Result: result}, nil
 	}
+	node.query = func(_ context.Context, q lease.Query, _ locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
+		return f.state.Query(q), locks.ReadInfo{}, nil
+	}
 	_, _ = node.do(t.Context(), lease.Command{Op: lease.OpAcquire, Kind: lease.KindLock, Name: "pay.ledger",
 		ExtraNames: []string{"web.shared"}, Lease: clientLeaseID, Owner: "first", TTL: time.Hour, HolderLimit: 1})
 	f.handler = httpapi.New(httpapi.Config{Node: node, AuditLogger: slog.New(slog.NewTextHandler(&f.audit, nil)),
 		Keys: newKeyring(t, `keys:
-  - {name: web, key: `+webAdminKey+`, verbs: [write, admin], prefixes: [web, pay.led]}
-  - {name: both, key: `+bothAdminKey+`, verbs: [write, admin], prefixes: [web, pay]}
+  - {name: web, key: `+webAdminKey+`, verbs: [read, write, admin], prefixes: [web, pay.led]}
+  - {name: both, key: `+bothAdminKey+`, verbs: [read, write, admin], prefixes: [web, pay]}
+  - {name: pay, key: `+payKey+`, verbs: [read, write], prefixes: [pay]}
 `)}).Handler()
 	return f
 }
@@ -139,5 +144,37 @@ func TestForceRelease_CallerDisconnects_AuditsEveryLock(t *testing.T) {
 	f.handler.ServeHTTP(httptest.NewRecorder(), request.WithContext(ctx))
 	if !strings.Contains(f.audit.String(), "pay.ledger") {
 		t.Errorf("the other lock is missing from:\n%s", &f.audit)
+	}
+}
+
+// call sends a request, checks its status, and returns its body.
+func (f *sharedGrantFixture) call(t *testing.T, key, method, target string, status int) string {
+	t.Helper()
+	resp := doRequest(t, f.handler, withKey(formRequest(method, target, ""), key))
+	body, _ := io.ReadAll(resp.Body)
+	if resp.StatusCode != status {
+		t.Fatalf("%s %s: got %d %s, want %d", method, target, resp.StatusCode, body, status)
+	}
+	return string(body)
+}
+
+func TestLeakedLeaseID_OtherPrefixes_CannotListOrAddNames(t *testing.T) {
+	const id = lease.ExplicitIDPrefix + clientLeaseID
+	for _, creator := range []string{payKey, bothAdminKey} {
+		f := newSharedGrantFixture(t)
+		f.call(t, creator, "POST", "/v1/leases?metadata.customer=acme&lease="+id, 201)
+		if creator == payKey { // even while the lease is empty
+			f.call(t, webAdminKey, "POST", "/v1/locks/web.x?lease="+id, 403)
+		}
+		f.call(t, payKey, "POST", "/v1/locks/pay.run?lease="+id, 201)
+		f.call(t, webAdminKey, "POST", "/v1/elections/web.x?lease="+id, 403)
+		f.call(t, bothAdminKey, "POST", "/v1/locks/pay.next?lease="+id, 201) // as after a rotation
+		for key, want := range map[string]bool{payKey: true, webAdminKey: false} {
+			body := f.call(t, key, "GET", "/v1/leases/"+id, 200)
+			if strings.Contains(body, "pay.run") != want || strings.Contains(body, "acme") != want {
+				t.Errorf("the key %s reads %s", key, body)
+			}
+		}
+		f.call(t, payKey, "DELETE", "/v1/leases/"+id, 200)
 	}
 }

@@ -7,7 +7,19 @@ import (
 
 // A sidecar checks that the caller's API key covers the names in a request. A release can also end claims that the
 // request does not name: the other locks of a multi-lock grant, or all claims of a lease. Only the state machine knows
-// these at the moment of the release, so it checks them itself, against [Command.APIKeyPrefixes].
+// these at the moment of the release, so it checks them itself, against [Command.APIKeyPrefixes]. For the same
+// reason, a claim on a foreign name would keep the owner of a lease from releasing it, so mayAddClaim rejects that.
+
+// NeedsAPIKeyPrefixes reports whether the sidecar must set [Command.APIKeyPrefixes].
+func (c *Command) NeedsAPIKeyPrefixes() bool {
+	switch c.Op {
+	case OpRelease, OpForceRelease, OpRevokeLease, OpTransfer:
+		return true
+	case OpCreateLease, OpAcquire:
+		return c.Lease.IsExplicit() && !c.Lease.isConsulSession() // the Consul API checks who has created a session
+	}
+	return false
+}
 
 // PrefixDelimiters are the characters that may follow an API key's prefix in a name.
 const PrefixDelimiters = "./:"
@@ -22,6 +34,18 @@ func PrefixCovers(prefix, name string) bool {
 // mayRelease reports whether the command's API key covers all of the claims.
 func (c *Command) mayRelease(claims []Claim) bool {
 	return !slices.ContainsFunc(claims, func(cl Claim) bool { return !keyCovers(c.APIKeyPrefixes, cl.Name) })
+}
+
+// scopeSeparator separates the prefixes in leaseRecord.scope. No prefix can contain it.
+const scopeSeparator = "\n"
+
+// mayAddClaim reports whether an acquire may add its claim to the explicit lease r. Both the key that created the lease
+// and the command's key must be able to release the lease afterward.
+func (s *stateReader) mayAddClaim(c *Command, r *leaseRecord) bool {
+	if r.scope != "" && !keyCovers(strings.Split(r.scope, scopeSeparator), c.Name) {
+		return false
+	}
+	return len(c.APIKeyPrefixes) == 0 || c.mayRelease(s.claimsOf(r))
 }
 
 // keyCovers reports whether an API key with the given prefixes may access a name. A key without prefixes may access all.

@@ -86,7 +86,8 @@ func (c *codec) result(r *Result) {
 		c.extensionFields()
 	})
 	restored := r.ValueOutcome != RestoreAbsent || r.RoundsOutcome != RestoreAbsent
-	has := c.extensionFields(restored, len(r.ReleasedClaims) > 0, r.ClaimsIndex != 0, len(r.Leaderships) > 0)
+	has := c.extensionFields(restored, len(r.ReleasedClaims) > 0, r.ClaimsIndex != 0, len(r.Leaderships) > 0,
+		len(r.NewGrants) > 0)
 	if has&1 != 0 {
 		codecByte(c, &r.ValueOutcome)
 		codecByte(c, &r.RoundsOutcome)
@@ -99,6 +100,9 @@ func (c *codec) result(r *Result) {
 	}
 	if has&8 != 0 {
 		c.claimList(&r.Leaderships)
+	}
+	if has&16 != 0 {
+		c.claimList(&r.NewGrants)
 	}
 }
 

@@ -147,7 +147,7 @@ func TestRenewUntilChange_Standby_ReturnsWhenElected(t *testing.T) {
 			}
 			a := <-back
 			if a.err != nil || a.out.State != lease.ClaimHolding || a.returnedAt.Sub(resigned) > 200*time.Millisecond ||
-				a.out.ClaimValue != "v" {
+				a.out.ClaimValue != "v" || len(a.out.NewGrants) != 1 {
 				t.Errorf("%s: %v after the resignation: %+v %v", h.name, a.returnedAt.Sub(resigned), a.out, a.err)
 			}
 			if _, valid, ok := h.runningNode().IsLeader(name); !ok || valid < 500*time.Millisecond {

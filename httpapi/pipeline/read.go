@@ -74,9 +74,6 @@ func (p *pipeline) admitRead(pr *request, _ operationGroup) *apierr.Problem {
 }
 
 func (p *pipeline) startGet(pr *request) *apierr.Problem {
-	if pr.KeyRevoked() { // the handler goroutine does not notice this while it waits for a slow client
-		return pr.KeyRevokedProblem()
-	}
 	p.readWorkers.run(p.ctx, func() {
 		pr.problem = p.get(pr)
 		p.enqueueCompleted(pr)

@@ -266,7 +266,7 @@ func (p *pipeline) startRequest(seq int, line []byte, tooLong bool) bool {
 		}
 	}
 	p.mu.Lock()
-	stopped := p.rejectsNewRequests
+	stopped := p.rejectsNewRequests || pr.KeyRevoked() // the handler goroutine may be waiting for a slow client
 	p.mu.Unlock()
 	if stopped {
 		prob = &apierr.Problem{Code: raftnode.CodeDraining} // sent only if this sidecar is shutting down

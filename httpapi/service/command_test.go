@@ -22,7 +22,7 @@ func TestPropose_KeyMissingVerb_SubmitsNothing(t *testing.T) {
 		{keys.Read | keys.Write, lease.Command{Op: lease.OpForceRelease, Token: 5}},
 		{keys.Read | keys.Admin, lease.Command{Op: lease.OpForceRelease, Token: 5, Lease: "of-the-holder"}},
 	} {
-		call := &Call{Caller: Caller{Key: &keys.Key{Verbs: c.has}}}
+		call := &Call{Caller: Caller{Key: &keys.Key{Context: t.Context(), Verbs: c.has}}}
 		_, err := new(Service).Propose(t.Context(), call, c.command, 0)
 		rejected, ok := errors.AsType[*raftnode.Error](err)
 		if !ok || rejected.Code != api.CodeForbidden || call.Proposed {

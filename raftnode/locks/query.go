@@ -3,6 +3,7 @@ package locks
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"github.com/sidelock/sidelock/internal/budget"
@@ -103,7 +104,10 @@ func (s *Service) BlockingQuery(ctx context.Context, q lease.Query, c Consistenc
 //
 // The deadline of ctx must be later than wait, to leave time for a Raft election. If ctx comes from
 // [WithRetryableCancel], the wait also ends when this node is cut off from the cluster. A standby then gets an error.
-func (s *Service) RenewCampaignUntilChange(ctx context.Context, c lease.Command, wait time.Duration) (TimedResult, error) {
+//
+// The result's NewGrants and Owner cover all renewals of the call, even if it fails.
+func (s *Service) RenewCampaignUntilChange(ctx context.Context, c lease.Command, wait time.Duration) (
+	result TimedResult, err error) {
 	ctx, cutOff, stop := withCutOffTimer(ctx, wait)
 	defer stop()
 	out, err := s.Do(ctx, c)
@@ -112,15 +116,23 @@ func (s *Service) RenewCampaignUntilChange(ctx context.Context, c lease.Command,
 	}
 	cutOff.reset()
 	key := replica.WatchKey{ResourceKind: c.Kind, Name: c.Name, Lease: c.Lease}
-	ttl := out.TTL // the renewer must not read out, which changes below
-	l := newTrackedLease(&c, true, ttl, func(r renewalResult) {
+	first := out                   // the renewer must not read out, which changes below
+	var renewedToken atomic.Uint64 // the renewer may be the first to see a grant
+	defer func() {
+		result.Owner, result.NewGrants = first.Owner, first.NewGrants
+		if token := max(out.Token, lease.Token(renewedToken.Load())); token > first.Token {
+			result.NewGrants = []lease.Claim{{Kind: c.Kind, Name: c.Name, State: lease.ClaimHolding, Token: token}}
+		}
+	}()
+	l := newTrackedLease(&c, true, first.TTL, func(r renewalResult) {
 		if r.errCode != lease.OK {
 			return
 		}
 		cutOff.reset()
 		if r.Code == lease.OK && r.State == lease.ClaimHolding {
 			s.cfg.ElectionCache.recordLeadership(c.Name, c.Lease, r.Token, r.sentAt,
-				computeSafeDeadline(r.RemainingTTL, ttl, r.sentAt))
+				computeSafeDeadline(r.RemainingTTL, first.TTL, r.sentAt))
+			renewedToken.Store(uint64(r.Token))
 		}
 	}, s.newRequestDescriber(&c, out))
 	s.renewer.add(budget.CallerFrom(ctx), l)

@@ -28,3 +28,21 @@ func TestRenewUntilChange_RenewedMeanwhile_HasNoRace(t *testing.T) {
 		synctest.Wait()
 	})
 }
+
+func TestRenewUntilChange_ElectedBeforeCall_ReportsNewGrantOnce(t *testing.T) {
+	withService(t, func(t *testing.T, _ *fakeCluster, s *Service) {
+		leader, standby := acquireCmd(lease.KindElection, "e", "chief"), acquireCmd(lease.KindElection, "e", "deputy")
+		standby.Wait = true
+		for _, c := range []lease.Command{leader, standby, {Op: lease.OpRevokeLease, Lease: leader.Lease}} {
+			if out, err := s.Do(t.Context(), c); err != nil || out.Code != lease.OK {
+				t.Fatalf("%+v %v", out, err)
+			}
+		}
+		renew := lease.Command{Op: lease.OpRenew, Kind: standby.Kind, Name: standby.Name, Lease: standby.Lease}
+		for _, want := range []int{1, 0} {
+			if out, err := s.RenewCampaignUntilChange(t.Context(), renew, time.Second); err != nil || len(out.NewGrants) != want {
+				t.Errorf("got %+v, %v; want %d new grants", out.NewGrants, err, want)
+			}
+		}
+	})
+}

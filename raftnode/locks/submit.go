@@ -70,6 +70,7 @@ func (s *Service) submit(ctx context.Context, sub commandSubmission) (TimedResul
 	c := &sub.command
 	var id commandID
 	created := false
+	var newGrants []lease.Claim
 	sent := s.cfg.BootTime()
 	if sub.firstAttempt != nil {
 		sent = sub.firstAttempt.sentAt
@@ -106,6 +107,7 @@ func (s *Service) submit(ctx context.Context, sub commandSubmission) (TimedResul
 			return TimedResult{}, id, r.outcomeUnknownError(errors.New("the cluster no longer has the result of the command"))
 		}
 		out := s.newTimedResult(res, sent)
+		newGrants = append(newGrants, res.NewGrants...)
 		if out.arrivedAfterSafeDeadline() { // resending renews the lease and returns its new remaining time
 			sent = s.cfg.BootTime()
 			r.maybeApplied = true
@@ -114,6 +116,7 @@ func (s *Service) submit(ctx context.Context, sub commandSubmission) (TimedResul
 			continue
 		}
 		out.createdBeforeResend = created
+		out.NewGrants = newGrants
 		s.updateElectionCache(ctx, c, &out)
 		return out, id, nil
 	}
