@@ -100,17 +100,29 @@ func TestAPIKey_SentByEveryCommand(t *testing.T) {
 	}
 }
 
-func TestServerFlag_NoPort_UsesDefault(t *testing.T) {
-	for server, want := range map[string]string{
-		"10.0.0.1":         "http://10.0.0.1:5625",
-		"[::1]":            "http://[::1]:5625",
-		"web:80":           "http://web:80",
-		"http://web":       "http://web",
-		"unix:///sidelock": "unix:///sidelock",
+func TestServerFlag_NoScheme_RequiresLoopbackOrTLS(t *testing.T) {
+	for want, f := range map[string]clientFlags{
+		"http://localhost:80": {Server: "localhost:80"},
+		"http://[::1]:80":     {Server: "[::1]:80"},
+		"https://web:80":      {Server: "web:80", APICA: "ca.pem"},
+		"https://web:81":      {Server: "web:81", APIClientCert: "app.pem"},
+		"http://web":          {Server: "http://web"},
+		"unix:///sidelock":    {Server: "unix:///sidelock", APICA: "ca.pem"},
+		defaultServer:         {},
 	} {
-		if got := (&clientFlags{Server: server}).serverURL(); got != want {
-			t.Errorf("%s: %s, want %s", server, got, want)
+		if got := f.serverURL(); got != want {
+			t.Errorf("%s: %s, want %s", f.Server, got, want)
 		}
+	}
+	for server, want := range map[string]string{
+		"0.0.0.0:1": "a remote host requires http:// or https://",
+		"0.0.0.0":   "expected http://host:port",
+	} {
+		out := invoke(t, nil, "locks", "--server", server)
+		if out.code != ExitUsage {
+			t.Errorf("%s: exit code %d", server, out.code)
+		}
+		mustContain(t, out.stderr, want)
 	}
 }
 
@@ -183,7 +195,7 @@ func TestAdminClient_PrefersSocketUnlessKeyIsExplicit(t *testing.T) {
 func TestAPIKey_OverPlainHTTP_Warns(t *testing.T) {
 	t.Parallel()
 	for server, warns := range map[string]bool{
-		"http://sidecar.example:5625": true, "192.0.2.1:5625": true, "https://sidecar.example:5625": false,
+		"http://sidecar.example:5625": true, "http://192.0.2.1:5625": true, "https://sidecar.example:5625": false,
 		"http://localhost:5625": false, "http://[::1]:5625": false, "unix:///run/sidelock.sock": false,
 	} {
 		for _, key := range []string{testKey, ""} {

@@ -5,10 +5,14 @@
 set -euo pipefail
 usage() { sed -n 's/^# Run:/usage:/p' "$0" >&2 && exit 2; }
 [ $# = 1 ] || usage
+server=${SIDELOCK_SERVER:-http://localhost:5625}
+# Without a scheme, curl sends the API key in plain text, which is safe only on loopback.
+[[ $server =~ ^https?://|^(localhost|127(\.[0-9]+){3}|\[::1\]):[0-9]+$ ]] ||
+  { echo "SIDELOCK_SERVER must start with http:// or https://" >&2; exit 2; }
 # Command-line arguments are visible to other users, so curl reads the key from stdin.
 key=${SIDELOCK_API_KEY:+header = \"Authorization: Bearer $SIDELOCK_API_KEY\"}
 name=$(jq -rn --arg name "$1" '$name | @uri')
-url=${SIDELOCK_SERVER:-http://localhost:5625}/v1/locks/$name/history
+url=$server/v1/locks/$name/history
 curl -K - -sS --noproxy '*' --path-as-is --fail-with-body "$url" <<<"$key" | jq -r '
   def seconds: . / 1000 | tostring + " s";
   .events + .abnormal_events | unique_by(.token, .event) | sort_by(-.ago_ms)[] |

@@ -8,8 +8,12 @@
 set -euo pipefail
 usage() { sed -n 's/^# Run:/usage:/p' "$0" >&2 && exit 2; }
 [[ ${1---} != -- && " $* " == *" -- "?* ]] || usage
+server=${SIDELOCK_SERVER:-http://localhost:5625}
+# Without a scheme, curl sends the API key in plain text, which is safe only on loopback.
+[[ $server =~ ^https?://|^(localhost|127(\.[0-9]+){3}|\[::1\]):[0-9]+$ ]] ||
+  { echo "SIDELOCK_SERVER must start with http:// or https://" >&2; exit 2; }
 name=$(jq -rn --arg name "$1" '$name | @uri')
-lock=${SIDELOCK_SERVER:-http://localhost:5625}/v1/locks/$name
+lock=$server/v1/locks/$name
 shift
 lease=$(</proc/sys/kernel/random/uuid) # the lease ID lets a new stream resume a broken one
 # Command-line arguments are visible to other users, so curl reads these from stdin.

@@ -5,8 +5,12 @@
 set -euo pipefail
 usage() { sed -n 's/^# Run:/usage:/p' "$0" >&2 && exit 2; }
 [[ ${1-} == */* ]] || usage
+server=${SIDELOCK_SERVER:-http://localhost:5625}
+# Without a scheme, curl sends the API key in plain text, which is safe only on loopback.
+[[ $server =~ ^https?://|^(localhost|127(\.[0-9]+){3}|\[::1\]):[0-9]+$ ]] ||
+  { echo "SIDELOCK_SERVER must start with http:// or https://" >&2; exit 2; }
 read -r name < <(jq -rn --arg name "${1#*/}" '$name | @uri')
-url=${SIDELOCK_SERVER:-http://localhost:5625}/v1/${1%%/*}/$name
+url=$server/v1/${1%%/*}/$name
 steps=${2:--1} ttl=${TTL:-15}
 step_ms=1000 # upper bound on the duration of a step
 dir=$(mktemp -d)

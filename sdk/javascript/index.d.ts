@@ -9,7 +9,7 @@ declare global {
 export type Duration = `${number}${"ms" | "s" | "m" | "h"}`;
 
 export interface ClientOptions {
-  /** HOST:PORT, or an http://, https:// or unix:/// URL. Default: $SIDELOCK_SERVER, or localhost:5625. */
+  /** An http://, https:// or unix:/// URL, or a loopback HOST:PORT. Default: $SIDELOCK_SERVER, or localhost:5625. */
   server?: string | undefined;
   /** The API key. Default: $SIDELOCK_API_KEY. */
   apiKey?: string | undefined;

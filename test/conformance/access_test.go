@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -35,6 +37,37 @@ func TestClient_TLSAndAPIKey_Authenticates(t *testing.T) {
 	for _, p := range startAll(t, "https://"+n.API, append(env, "SIDELOCK_API_KEY=wrong-"+key)...) {
 		p.send("lock", "a", p.lockName("secured"), "-", ttl)
 		p.await("a", "forbidden")
+	}
+}
+
+// 0.0.0.0 stands in for a remote host: it is not a loopback address, but connections to it reach this machine. The
+// server rejects every key, so "forbidden" shows that a client has sent its request.
+func TestClient_AddressWithoutScheme_RequiresLoopback(t *testing.T) {
+	t.Parallel()
+	for address, want := range map[string]string{
+		"0.0.0.0:PORT":            "invalid",
+		"[::ffff:0.0.0.0]:PORT":   "invalid",
+		"127.0.0.1.invalid:PORT":  "invalid",
+		"localhost":               "invalid",
+		"localhost:PORT":          "forbidden",
+		"127.0.0.1:PORT":          "forbidden",
+		"[::ffff:127.0.0.1]:PORT": "forbidden",
+		"http://0.0.0.0:PORT":     "forbidden",
+	} {
+		t.Run(address, func(t *testing.T) {
+			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				if want == "invalid" {
+					t.Error("a client sent a request in plain text")
+				}
+				w.Header().Set("Content-Type", "application/problem+json")
+				w.WriteHeader(http.StatusForbidden)
+				fmt.Fprint(w, `{"code":"forbidden","status":403}`)
+			}))
+			t.Cleanup(server.Close)
+			_, port, _ := net.SplitHostPort(server.Listener.Addr().String())
+			programs := startAll(t, strings.Replace(address, "PORT", port, 1), "SIDELOCK_API_KEY="+tlsNodeAPIKey)
+			wantLeaderResult(programs, "a", want)
+		})
 	}
 }
 

@@ -27,3 +27,15 @@ func TestResumeScript_HolderPaused_NextHolderResumes(t *testing.T) {
 		"sidelock value set: nothing was written: lock paused is no longer held with token …, and the value …", "76")
 	term.do("sidelock value get paused; echo", "of the next run")
 }
+
+func TestResumeScript_Checkpoint_IsNeverEvaluated(t *testing.T) {
+	t.Parallel()
+	term := openTerminal(t, testcluster.Start(t, 1), testcluster.PathWithSidelock(t))
+	term.do(`resume() { sidelock value set -- rows "$1" && sidelock run rows -- ./resume.sh 11 "$2"; echo "exit $?"; }`)
+	for _, value := range []string{"1+1", "last", "-1", "0x1", "1 ", "9223372036854775807", "18446744073709551617"} {
+		term.do("resume '"+value+"' false", "the checkpoint is not a step number", "exit 1")
+	}
+	term.do("resume 010 echo", "11", "exit 0")
+	term.do("resume 09 echo", "10", "11", "exit 0")
+	term.do("resume 999999999999999999 false", "exit 0")
+}

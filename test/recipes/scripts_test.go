@@ -212,6 +212,16 @@ done`)
 	awaitFree(t, cluster, "old-curl")
 }
 
+// Without a scheme, curl would send the API key in plain text.
+func TestExamples_RemoteAddressWithoutScheme_IsRejected(t *testing.T) {
+	t.Parallel()
+	term := openTerminal(t, testcluster.Start(t, 1), "SIDELOCK_SERVER=0.0.0.0:1")
+	commands := []string{"history.sh a", "hold.sh a -- true", "lock.sh locks/a 1", "with-lock.sh a 0 -- true"}
+	for _, command := range commands {
+		term.do("./"+command+" 2>&1; echo $?", "SIDELOCK_SERVER must start with http:// or https://", "2")
+	}
+}
+
 // Secrets must stay out of command lines, which other users can read, and must not be sent to an HTTP proxy.
 func TestExamples_APIKeyAndLeaseID_AreNotLeaked(t *testing.T) {
 	t.Parallel()

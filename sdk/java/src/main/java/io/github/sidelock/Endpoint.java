@@ -11,10 +11,14 @@ import java.security.GeneralSecurityException;
 import java.util.ArrayList;
 import java.util.Collections;
 import java.util.List;
+import java.util.regex.Pattern;
 import javax.net.ssl.SSLContext;
 
 /** The address and credentials of a sidecar. It is safe for concurrent use. */
 final class Endpoint {
+    private static final Pattern HOST_PORT = Pattern.compile("(\\[[0-9A-Fa-f:.]+\\]|[\\w.-]+):\\d+");
+    private static final Pattern IPV4_LOOPBACK = Pattern.compile("127(\\.(25[0-5]|2[0-4]\\d|1\\d\\d|[1-9]?\\d)){3}");
+
     final URI url;
     /** Null unless the URL starts with https. */
     final TlsConfig tls;
@@ -26,7 +30,7 @@ final class Endpoint {
 
     /** All parameters but {@code server} may be null. A TLS configuration implies https. */
     Endpoint(String server, String apiKey, Path apiKeyFile, TlsConfig tls) {
-        url = parseUrl(server, tls == null ? "http://" : "https://");
+        url = parseUrl(server, tls != null);
         boolean isHttps = url.getScheme().equals("https");
         if (tls != null && !isHttps) {
             throw new InvalidRequestException("invalid_config",
@@ -43,13 +47,13 @@ final class Endpoint {
         }
     }
 
-    private static URI parseUrl(String server, String defaultScheme) {
+    private static URI parseUrl(String server, boolean useTls) {
         if (server.contains("@")) { // errors quote the URL, so it must have no secret
             throw new InvalidRequestException("invalid_config",
                 "server address must not contain credentials; set an API key instead", null);
         }
         try {
-            var url = new URI((server.contains("://") ? server : defaultScheme + server).replaceAll("/+$", ""));
+            var url = new URI(addScheme(server, useTls).replaceAll("/+$", ""));
             if (url.getHost() != null && url.getPort() <= 65535
                     && ("http".equals(url.getScheme()) || "https".equals(url.getScheme()))) {
                 return url;
@@ -59,6 +63,31 @@ final class Endpoint {
         }
         throw new InvalidRequestException("invalid_config",
             "server address " + server + " is not supported; use http://HOST:PORT or https://HOST:PORT", null);
+    }
+
+    /** Turns HOST:PORT into a URL. It assumes http:// only on loopback, where the API key stays on this machine. */
+    private static String addScheme(String server, boolean useTls) {
+        var match = HOST_PORT.matcher(server);
+        if (!match.matches()) {
+            return server;
+        }
+        if (!useTls && !isLoopback(match.group(1))) {
+            throw new InvalidRequestException("invalid_config",
+                "server address " + server + " has no scheme; a remote host requires http:// or https://", null);
+        }
+        return (useTls ? "https://" : "http://") + server;
+    }
+
+    /** Reports whether the host is "localhost" or a loopback address. It does not resolve names. */
+    private static boolean isLoopback(String host) {
+        if (!host.contains(":")) {
+            return host.equals("localhost") || IPV4_LOOPBACK.matcher(host).matches();
+        }
+        try {
+            return InetAddress.getByName(host).isLoopbackAddress();
+        } catch (UnknownHostException e) {
+            return false;
+        }
     }
 
     int port() {

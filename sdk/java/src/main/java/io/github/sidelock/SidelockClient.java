@@ -291,7 +291,8 @@ public class SidelockClient implements AutoCloseable {
 
         /**
          * Sets the sidecar's URL or {@code HOST:PORT} ({@code SIDELOCK_SERVER}). The default is
-         * {@code http://localhost:5625}. Unix sockets are not supported.
+         * {@code http://localhost:5625}. A remote host needs a scheme, unless TLS is configured. Unix sockets are not
+         * supported.
          */
         public Builder server(String server) {
             this.server = Objects.requireNonNull(server);
