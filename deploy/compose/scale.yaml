@@ -13,7 +13,11 @@ services:
       SIDELOCK_API_INSECURE_NO_AUTH: "true"
       SIDELOCK_API_INSECURE_NO_TLS: "true"
     volumes: [locks:/data]
+    read_only: true
+    cap_drop: [ALL]
+    security_opt: ["no-new-privileges:true"]
     restart: unless-stopped
+    stop_grace_period: 40s # --drain-timeout plus time to shut down
 
   app:
     image: curlimages/curl:8.16.0

@@ -125,10 +125,11 @@ EOF
       driver = "docker"
       leader = true # stops first, while the sidecar still runs
 
+      # The response is not logged, because anyone who knows the lease ID in it can release the lock.
       config {
         image   = "web:1.0.0" # your application; this example needs a shell and curl
         command = "sh"
-        args    = ["-c", "while sleep 1; do curl -sN --noproxy '*' -H 'Sidelock-Socket: direct' -X POST localhost:5625/v1/locks/example/hold; done"]
+        args    = ["-c", "while sleep 1; do curl -fsSN -o /dev/null --noproxy '*' -H 'Sidelock-Socket: direct' -X POST localhost:5625/v1/locks/example/hold; done"]
       }
 
       resources {

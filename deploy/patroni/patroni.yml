@@ -1,15 +1,19 @@
 # /etc/patroni/config.yml. On each machine, change `name` and the address 10.0.0.1.
-# Choose the three passwords before the first start.
+# Replace each @PLACEHOLDER@ with a secret, as docs/guides/postgresql.md shows. Until then, this file is deliberately
+# invalid YAML, so that Patroni cannot start with a published password.
 scope: main
 name: db-1
 
 # The local sidecar, which Patroni treats as a Consul agent. sidelock.service.d/patroni.conf enables that API.
 consul:
   host: 127.0.0.1:5625
+  token: @PATRONI_KEY@
 
 restapi:
   listen: 10.0.0.1:8008
   connect_address: 10.0.0.1:8008
+  # Changes, such as a switchover, require this password. Health checks and other reads do not.
+  authentication: {username: patroni, password: @RESTAPI_PASSWORD@}
 
 bootstrap:
   # Patroni reads this section only when it bootstraps the cluster. To change it later, use `patronictl edit-config`.
@@ -36,9 +40,9 @@ postgresql:
   parameters:
     unix_socket_directories: /var/run/postgresql
   authentication:
-    superuser: {username: postgres, password: CHANGE-1}
-    replication: {username: replicator, password: CHANGE-2}
-    rewind: {username: rewind, password: CHANGE-3}
+    superuser: {username: postgres, password: @SUPERUSER_PASSWORD@}
+    replication: {username: replicator, password: @REPLICATION_PASSWORD@}
+    rewind: {username: rewind, password: @REWIND_PASSWORD@}
   pg_hba:
     - local all all peer
     - host all all 127.0.0.1/32 scram-sha-256

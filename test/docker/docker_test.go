@@ -364,7 +364,7 @@ func testScale(t *testing.T) {
 	p.mustCompose("up", "--detach", "--no-build", "--scale", "app=3")
 	p.awaitLog("app", "is the leader")
 	leader := func() string {
-		out, err := p.curl("app", "sidelock:5625/v1/elections/scheduler?consistency=local")
+		out, err := p.curl("app", "http://sidelock:5625/v1/elections/scheduler?consistency=local")
 		var e struct{ Leader struct{ Token json.Number } }
 		if err == nil {
 			err = json.Unmarshal([]byte(out), &e)

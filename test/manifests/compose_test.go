@@ -104,6 +104,21 @@ func TestComposeScale_Environment_MatchesServeFlags(t *testing.T) {
 	}
 }
 
+func TestComposeScale_Node_IsHardenedLikeSidecars(t *testing.T) {
+	hardening := func(path, service string) string {
+		var c composeFile
+		if err := yaml.Unmarshal([]byte(readFile(t, path)), &c); err != nil {
+			t.Fatal(err)
+		}
+		s := c.Services[service]
+		return fmt.Sprintln(s.ReadOnly, s.CapDrop, s.SecurityOpt, s.Ports, s.StopGracePeriod)
+	}
+	got, want := hardening("../../deploy/compose/scale.yaml", "sidelock"), hardening(composePath, "sidecar-1")
+	if got != want {
+		t.Errorf("settings = %q, want %q", got, want)
+	}
+}
+
 func TestCompose_MatchesServer(t *testing.T) {
 	text, f := readFile(t, composePath), loadServerFacts(t)
 	for _, found := range checkCompose(t, text, f) {

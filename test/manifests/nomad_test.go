@@ -1,7 +1,9 @@
 package manifests
 
 import (
+	"io"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -92,4 +94,37 @@ func TestNomadTask_Started_WaitsForBootstrap(t *testing.T) {
 	p.waitUntil("it waits for the others", func() bool { return strings.Contains(p.log.String(), "waiting to bootstrap") })
 	p.wantNoWarningOfSettings()
 	p.stop(nomadMaxKillTimeout)
+}
+
+func TestNomadApplication_HoldsLock_DoesNotLogLeaseID(t *testing.T) {
+	t.Parallel()
+	api := freeAddress(t)
+	p := startProcess(t, []string{"serve", "--data-dir", t.TempDir() + "/node", "--api-addr", api,
+		"--peer-addr", freeAddress(t), "--drain-timeout=0s"}, []string{})
+	p.waitUntil("it is ready", func() bool { return getStatus(api, "/readyz") == 200 })
+	task := mustReadJob(t, nomadJobPath).child("job", "web").child("group", "web").child("task", "web")
+	// The loop runs once, so that its log is complete when the node has stopped.
+	adapt := strings.NewReplacer("localhost:5625", api, "; done", "; break; done")
+	app := exec.CommandContext(t.Context(), "sh", "-c", adapt.Replace(task.child("config", "").stringListAttr("args")[1]))
+	log := &syncBuffer{}
+	app.Stdout, app.Stderr = log, log
+	if err := app.Start(); err != nil {
+		t.Fatal(err)
+	}
+	p.waitUntil("the application holds the lock", func() bool {
+		resp, err := httpClient.Get("http://" + api + "/v1/locks/example")
+		if err != nil {
+			return false
+		}
+		defer resp.Body.Close()
+		body, err := io.ReadAll(resp.Body)
+		return err == nil && strings.Contains(string(body), `"held"`)
+	})
+	p.stop(exitTimeout)
+	if err := app.Wait(); err != nil {
+		t.Fatal(err)
+	}
+	if strings.Contains(log.String(), "sl_") {
+		t.Errorf("the log contains a lease ID:\n%s", log)
+	}
 }

@@ -26,6 +26,7 @@ var installedFiles = []string{
 	"usr/share/bash-completion/completions/sidelock",
 	"usr/share/fish/vendor_completions.d/sidelock.fish",
 	"usr/share/doc/sidelock/THIRD_PARTY_NOTICES",
+	"usr/share/doc/sidelock/examples/sidelock.service.d/api.conf",
 }
 
 func TestMain(m *testing.M) { os.Exit(testcluster.Main(m)) }
@@ -139,10 +140,8 @@ func wantInstalled(t *testing.T, root string) {
 		}
 	}
 	run(t, nil, filepath.Join(root, "usr/bin/sidelock"), "version")
-	for _, unit := range []string{"usr/lib/systemd/system/sidelock.service",
-		"usr/share/doc/sidelock/examples/sidelock.service.d/api.conf"} {
-		wantSubstring(t, run(t, nil, "grep", "^ExecStart=", filepath.Join(root, unit)), "ExecStart=/usr/bin/sidelock serve")
-	}
+	unit := filepath.Join(root, "usr/lib/systemd/system/sidelock.service")
+	wantSubstring(t, run(t, nil, "grep", "^ExecStart=", unit), "ExecStart=/usr/bin/sidelock serve")
 }
 
 func wantSubstring(t *testing.T, text, want string) {

@@ -5,6 +5,7 @@ package packages_test
 import (
 	"crypto/rand"
 	"fmt"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -58,10 +59,104 @@ func TestDeb_UnderSystemd(t *testing.T) {
 	m.shell("systemctl start sidelock")
 	m.await(`[ "$(sidelock value get checkpoint)" = row-4 ]`)
 
+	testAPIFilesReload(t, m)
+	testPeerCertificateReload(t, m)
+
 	t.Log("purge")
 	m.shell("apt-get purge -y sidelock && apt-get install -y /dist/*1.0.1*.deb")
 	m.wantService("inactive", "disabled")
 	m.shell("test -s /etc/sidelock/peer.secret && test -d /var/lib/sidelock/node")
+}
+
+func testAPIFilesReload(t *testing.T, m *machine) {
+	t.Log("set up a central node")
+	const guide = "deployment.md"
+	createCertificate := codeBlock(t, guide, "-keyout api.key")
+	const createClientCA = `openssl req -x509 -newkey ed25519 -nodes -subj /CN=app -addext subjectAltName=DNS:app \
+		-keyout client.key -out client.pem
+		install -m 640 -g sidelock-secrets client.pem /etc/sidelock/`
+	keys := "keys:\n- {name: app, dns_san: app, verbs: [read], prefixes: [web]}\n"
+	bearer := map[string]string{}
+	for _, name := range []string{"kept", "installed", "renamed", "unreadable"} {
+		key := rand.Text() + rand.Text()
+		keys += fmt.Sprintf("- {name: %s, key: %s, verbs: [read], prefixes: [web]}\n", name, key)
+		bearer[name] = "--oauth2-bearer " + key
+	}
+	m.appendFile("keys.yaml", keys)
+	m.shell(createCertificate + "cp -r /usr/share/doc/sidelock/examples/sidelock.service.d .")
+	m.shell(codeBlock(t, guide, "groupadd") + createClientCA)
+	m.appendFile("/"+configPath, codeBlock(t, guide, "api-auth-file:")+"api-client-ca: /etc/sidelock/client.pem")
+	m.shell("systemctl restart sidelock")
+	before := m.property("InvocationID")
+
+	t.Log("revoke a key with the guide's command")
+	m.awaitAPIStatus(bearer["installed"], 200)
+	m.shell("sed -i /installed/d keys.yaml\n" + codeBlock(t, guide, "sidelock-secrets keys.yaml"))
+	m.awaitAPIStatus(bearer["installed"], 401)
+
+	t.Log("revoke a key by renaming a new file over the old one, as editors and sed do")
+	m.awaitAPIStatus(bearer["renamed"], 200)
+	m.shell("sed -i /renamed/d /etc/sidelock/keys.yaml")
+	m.awaitAPIStatus(bearer["renamed"], 401)
+	for _, name := range []string{"keys.yaml", "api.key", "peer.secret"} {
+		wantSubstring(t, m.shell("! runuser -u nobody cat /etc/sidelock/"+name), "Permission denied")
+	}
+
+	t.Log("replace the auth file with one that lacks the group")
+	m.shell("cd /etc/sidelock && umask 027 && sed /unreadable/d keys.yaml >new && mv new keys.yaml")
+	m.await("curl -s localhost:5627/metrics | grep '^sidelock_alarm.*auth_file_reload_failed.* 1$'")
+	m.awaitAPIStatus(bearer["unreadable"], 200)
+	m.shell("chgrp sidelock-secrets /etc/sidelock/keys.yaml")
+	m.awaitAPIStatus(bearer["unreadable"], 401)
+
+	t.Log("replace the client CA")
+	m.shell("cat client.pem client.key >old-client.pem")
+	m.awaitAPIStatus("--cert old-client.pem", 200)
+	m.shell(createClientCA)
+	m.awaitAPIStatus("--cert old-client.pem", 401)
+
+	t.Log("renew the API certificate")
+	m.shell(createCertificate + "install -m 640 -g sidelock-secrets api.pem api.key /etc/sidelock/")
+	m.awaitAPIStatus(bearer["kept"], 200)
+	if m.property("InvocationID") != before {
+		t.Error("the service restarted instead of reloading its files")
+	}
+}
+
+// testPeerCertificateReload leaves the node without a quorum, because its peers still use the secret.
+func testPeerCertificateReload(t *testing.T, m *machine) {
+	t.Log("switch to peer certificates, and replace them")
+	const guide = "security.md"
+	installCertificates := codeBlock(t, guide, "-keyout ca.key") +
+		"install -m 640 -g sidelock-secrets ca.crt web-0.crt web-0.key /etc/sidelock/"
+	m.shell(installCertificates)
+	m.shell("sed -i '/^peer-secret-file:/d; /^cluster-name:/d; s|sidelock/node$|sidelock/web-0|' /" + configPath)
+	m.appendFile("/"+configPath, codeBlock(t, guide, "peer-tls-ca:"))
+	m.appendFile("/etc/systemd/system/sidelock.service.d/override.conf", codeBlock(t, guide, "LoadCredential="))
+	m.shell(`mv /etc/sidelock/peer.secret . && systemctl daemon-reload
+		systemctl stop sidelock && systemctl start --no-block sidelock`)
+	m.await("curl -f localhost:5627/livez")
+	m.shell(installCertificates)
+	m.await("journalctl --unit sidelock | grep 'reloaded peer certificate'")
+	m.shell("mv peer.secret /etc/sidelock/")
+}
+
+// codeBlock returns the first code block of an operations guide that contains substring, without its indentation.
+func codeBlock(t *testing.T, guide, substring string) string {
+	t.Helper()
+	text, err := os.ReadFile("../../docs/operations/" + guide)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, block := range strings.Split(string(text), "```") {
+		if i%2 == 1 && strings.Contains(block, substring) {
+			newlineAndIndent := block[strings.LastIndex(block, "\n"):]
+			_, code, _ := strings.Cut(strings.ReplaceAll(block, newlineAndIndent, "\n"), "\n")
+			return code
+		}
+	}
+	t.Fatalf("no code block of %s contains %q", guide, substring)
+	return ""
 }
 
 // buildSystemdImage builds a Debian 12 image from this machine's package mirror, and returns its name.
@@ -72,7 +167,7 @@ func buildSystemdImage(t *testing.T) string {
 		t.Fatal("apt knows no Debian mirror; run apt-get update")
 	}
 	archive, image := filepath.Join(t.TempDir(), "root.tar"), "sidelock-test-systemd:"+rand.Text()
-	run(t, nil, "mmdebstrap", "--variant=apt", "--include=systemd,systemd-sysv,dbus,needrestart",
+	run(t, nil, "mmdebstrap", "--variant=apt", "--include=systemd,systemd-sysv,dbus,needrestart,curl,openssl",
 		`--aptopt=APT::Sandbox::User "root";`, "bookworm", archive, mirrors[0])
 	run(t, nil, "docker", "import", archive, image)
 	cleanUpWithDocker(t, "rmi", image)
@@ -158,6 +253,18 @@ func (m *machine) await(script string) {
 		_, err := m.try(script)
 		return err
 	})
+}
+
+// awaitAPIStatus waits until a request with the given curl flags gets the status. It trusts only the latest api.pem.
+func (m *machine) awaitAPIStatus(flags string, status int) {
+	m.t.Helper()
+	m.await(fmt.Sprintf(`curl -sS -o /dev/stderr -w '%%{http_code}' --cacert api.pem --connect-to ::127.0.0.1: %s \
+		https://locks.example.com:5625/v1/locks | grep -x %d`, flags, status))
+}
+
+func (m *machine) appendFile(path, text string) {
+	m.t.Helper()
+	m.shell("cat >>" + path + " <<'EOF'\n" + text + "\nEOF")
 }
 
 func (m *machine) property(name string) string {

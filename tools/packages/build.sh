@@ -15,8 +15,7 @@ trap 'rm -rf "$stage"' EXIT
 cp -r "$archive"/. deploy/systemd/. tools/packages/. "$stage"
 cd "$stage"
 # Without a path, systemd would prefer a binary that a manual installation left in /usr/local/bin.
-sed -i -e 's|^ExecStart=sidelock |ExecStart=/usr/bin/sidelock |' -e '/^# systemd looks for the binary/d' \
-  sidelock.service sidelock.service.d/api.conf
+sed -i -e 's|^ExecStart=sidelock |ExecStart=/usr/bin/sidelock |' -e '/^# systemd looks for the binary/d' sidelock.service
 gzip -n9 man/*.1
 chmod -R u=rwX,go=rX . # do not depend on the umask
 for format in deb rpm; do

@@ -17,7 +17,8 @@ import (
 )
 
 const (
-	configPath     = "../../../deploy/patroni/patroni.yml"
+	deployDir      = "../../../deploy/patroni"
+	configPath     = deployDir + "/patroni.yml"
 	healthyTimeout = 5 * time.Minute // allows for three databases on a busy machine
 )
 
@@ -25,6 +26,7 @@ const (
 type cluster struct {
 	*testing.T
 	store    store
+	secrets  secrets
 	began    time.Time
 	machines []*machine
 	rows     rowTracker
@@ -34,7 +36,7 @@ type cluster struct {
 // startCluster starts a cluster on store s, waits until it is healthy, and starts the clients.
 func startCluster(t *testing.T, s store) *cluster {
 	t.Helper()
-	c := &cluster{T: t, store: s, began: time.Now(), rows: rowTracker{acked: map[int]time.Time{}}}
+	c := &cluster{T: t, store: s, secrets: generateSecrets(t), began: time.Now(), rows: rowTracker{acked: map[int]time.Time{}}}
 	root, err := os.MkdirTemp("", "patroni-") // other users cannot enter t.TempDir
 	if err == nil {
 		err = os.Chmod(root, 0o755)
@@ -48,7 +50,7 @@ func startCluster(t *testing.T, s store) *cluster {
 		}
 	})
 	for _, name := range testcluster.NumberedNames("db-", 3) {
-		c.machines = append(c.machines, newMachine(t, root, name))
+		c.machines = append(c.machines, newMachine(t, root, name, c.secrets))
 	}
 	for _, m := range c.machines {
 		m.commands[member] = s.command(m, c.machines)
@@ -75,13 +77,9 @@ func startCluster(t *testing.T, s store) *cluster {
 // configure adapts the configuration in deploy/patroni to m, writes it to a file, and returns the path.
 func (c *cluster) configure(m *machine) string {
 	c.Helper()
-	text, err := os.ReadFile(configPath)
-	if err != nil {
-		c.Fatal(err)
-	}
-	config := string(text)
+	config := readFile(c.T, c.secrets.configFile)
 	for _, change := range [][2]string{
-		{"consul:\n  host: 127.0.0.1:5625", c.store.section(m, c.machines)},
+		{"consul:\n  host: 127.0.0.1:5625\n  token: " + c.secrets.patroniKey, c.store.section(m, c.machines)},
 		{"name: db-1", "name: " + m.name},
 		{"10.0.0.1:8008", m.rest},
 		{"0.0.0.0:5432", m.sql},
@@ -181,7 +179,8 @@ func (c *cluster) switchover(primary, standby *machine) {
 		if len(standby.logged("promoted self to leader")) > promotions {
 			return nil
 		}
-		resp, err := http.Post("http://"+primary.rest+"/switchover", "application/json", strings.NewReader(body))
+		url := "http://patroni:" + c.secrets.restPassword + "@" + primary.rest + "/switchover"
+		resp, err := http.Post(url, "application/json", strings.NewReader(body))
 		if err != nil {
 			return err
 		}

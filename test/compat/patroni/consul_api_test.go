@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/consul/api"
-	"github.com/sidelock/sidelock/test/support/testcluster"
 	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
@@ -17,7 +16,7 @@ from patroni.dcs import get_dcs
 
 def machine(name):
     return get_dcs({'scope': 'main', 'name': name, 'ttl': 1200, 'loop_wait': 10, 'retry_timeout': 60,
-                    'consul': {'host': sys.argv[1]}})
+                    'consul': {'host': sys.argv[1], 'token': sys.argv[2]}})
 
 one, two = machine('db-1'), machine('db-2')
 assert one.get_cluster().initialize is None
@@ -43,8 +42,9 @@ func TestPatroni_ConsulRequestsFromTwoNodes_Succeed(t *testing.T) {
 	if exec.Command(python, "-c", "import patroni.dcs.consul").Run() != nil {
 		testenv.Unavailable(t, "patroni is not installed")
 	}
-	api := testcluster.Start(t, 1, "--enable-consul-api").Nodes[0].API
-	if out, err := exec.CommandContext(t.Context(), python, "-c", dcsScript, api).CombinedOutput(); err != nil {
+	s := generateSecrets(t)
+	script := exec.CommandContext(t.Context(), python, "-c", dcsScript, startSidecar(t, s), s.patroniKey)
+	if out, err := script.CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}
 }
@@ -52,7 +52,8 @@ func TestPatroni_ConsulRequestsFromTwoNodes_Succeed(t *testing.T) {
 // TestLeaderKey_Changes_NotifiesVIPManager watches the leader key with a blocking query, as vip-manager does.
 func TestLeaderKey_Changes_NotifiesVIPManager(t *testing.T) {
 	t.Parallel()
-	c, err := api.NewClient(&api.Config{Address: testcluster.Start(t, 1, "--enable-consul-api").Nodes[0].API, WaitTime: 10 * time.Minute})
+	s := generateSecrets(t)
+	c, err := api.NewClient(&api.Config{Address: startSidecar(t, s), Token: s.patroniKey, WaitTime: 10 * time.Minute})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -66,7 +67,8 @@ func TestLeaderKey_Changes_NotifiesVIPManager(t *testing.T) {
 		t.Fatalf("acquired %v, %v", ok, err)
 	}
 	getLeader := func(after uint64) *api.KVPair {
-		pair, _, err := c.KV().Get("/service/main/leader", &api.QueryOptions{RequireConsistent: true, WaitIndex: after})
+		pair, _, err := c.KV().Get("/service/main/leader",
+			&api.QueryOptions{Token: s.vipManagerKey, RequireConsistent: true, WaitIndex: after})
 		if err != nil {
 			t.Error(err)
 		}

@@ -28,9 +28,10 @@ const (
 
 // machine simulates a host that runs a database and a member of the store.
 type machine struct {
-	t    *testing.T
-	name string
-	dir  string
+	t       *testing.T
+	name    string
+	dir     string
+	secrets secrets
 
 	rest, sql    string // addresses of Patroni and PostgreSQL
 	client, peer string // addresses of the member
@@ -42,11 +43,11 @@ type machine struct {
 
 // newMachine returns a machine with no running processes. Any that are started later are killed when the test
 // finishes.
-func newMachine(t *testing.T, root, name string) *machine {
+func newMachine(t *testing.T, root, name string, s secrets) *machine {
 	t.Helper()
 	addrs := testcluster.FreeAddresses(t, 4)
 	m := &machine{t: t, name: name, dir: filepath.Join(root, name), rest: addrs[0], sql: addrs[1], client: addrs[2],
-		peer: addrs[3], commands: map[component][]string{}, runs: map[component][]*exec.Cmd{}}
+		peer: addrs[3], secrets: s, commands: map[component][]string{}, runs: map[component][]*exec.Cmd{}}
 	for _, p := range []component{database, member} {
 		if err := os.MkdirAll(m.path(p), 0o755); err != nil {
 			t.Fatal(err)

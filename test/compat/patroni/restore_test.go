@@ -20,7 +20,9 @@ func TestPatroni_RestoredIntoNewCluster_FailsOver(t *testing.T) {
 	primary, standby := c.awaitHealthy()
 	file := filepath.Join(t.TempDir(), "backup")
 	run := func(command string) error {
-		out, err := exec.Command(testcluster.Binary(), command, file, "--server", standby.client).CombinedOutput()
+		cmd := exec.Command(testcluster.Binary(), command, file, "--server", standby.client)
+		cmd.Env = append(cmd.Environ(), "SIDELOCK_API_KEY="+c.secrets.adminKey)
+		out, err := cmd.CombinedOutput()
 		t.Logf("%s", out)
 		return err
 	}

@@ -27,13 +27,16 @@ var sidelockStore = store{
 	name: "sidelock",
 	command: func(m *machine, all []*machine) []string {
 		command := []string{testcluster.Binary(), "serve", "--node", m.name, "--data-dir", "data", "--api-addr", m.client,
-			"--peer-addr", m.peer, "--bootstrap-expect", "3", "--drain-timeout", "1s", "--enable-consul-api"}
+			"--peer-addr", m.peer, "--bootstrap-expect", "3", "--drain-timeout", "1s", "--enable-consul-api",
+			"--api-auth-file", m.secrets.authFile, "--peer-secret-file", m.secrets.peerSecretFile}
 		for _, other := range all {
 			command = append(command, "--join", other.peer)
 		}
 		return command
 	},
-	section: func(m *machine, _ []*machine) string { return "consul:\n  host: " + m.client },
+	section: func(m *machine, _ []*machine) string {
+		return "consul:\n  host: " + m.client + "\n  token: " + m.secrets.patroniKey
+	},
 }
 
 // newEtcdStore builds etcd from the module in bench/peers. etcd is the first store that Patroni's manual describes.

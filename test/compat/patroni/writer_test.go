@@ -14,7 +14,6 @@ import (
 const (
 	writeInterval = 100 * time.Millisecond
 	queryTimeout  = 3 * time.Second // a client then closes the connection
-	sqlPassword   = "CHANGE-1"      // from deploy/patroni/patroni.yml
 )
 
 // rowTracker records which rows the clients wrote and when each write was acknowledged.
@@ -27,7 +26,8 @@ type rowTracker struct {
 func connect(ctx context.Context, m *machine) (*pgconn.PgConn, error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	return pgconn.Connect(ctx, fmt.Sprintf("postgres://postgres:%s@%s/postgres?sslmode=disable", sqlPassword, m.sql))
+	return pgconn.Connect(ctx, fmt.Sprintf("postgres://postgres:%s@%s/postgres?sslmode=disable",
+		m.secrets.sqlPassword, m.sql))
 }
 
 // query returns the first column of a result.
