@@ -261,8 +261,8 @@ func TestKeyRevoked_LaggingEventStream_GetsNoFurtherEvents(t *testing.T) {
 		synctest.Wait()
 		loadKeys(t, ring, keysFileWithout(t, "team"))
 		names <- "team-a.after"
-		if rest, err := io.ReadAll(s.in); err != nil || len(rest) > 0 {
-			t.Errorf("after the revocation: %q, %v", rest, err)
+		if rest, err := io.ReadAll(s.in); err == nil || len(rest) > 0 {
+			t.Errorf("after the revocation: got %q, %v; want an aborted response", rest, err)
 		}
 	})
 }
@@ -305,5 +305,18 @@ func TestKeyRevoked_SlowClient_StartsNoCommand(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+// An edit of a key also revokes its old version. A client that got an error now would leave its lock behind.
+func TestKeyRevoked_DuringNonBlockingAcquire_ReportsGrant(t *testing.T) {
+	ring, node := newKeyring(t, apitest.AuthFile), newFakeNode()
+	node.do = func(_ context.Context, c lease.Command) (locks.TimedResult, error) {
+		loadKeys(t, ring, []byte(strings.Replace(apitest.AuthFile, "team-a, shared.config", "team-a", 1)))
+		return grantedResult(c), nil
+	}
+	h := httpapi.New(httpapi.Config{Node: node, Keys: ring}).Handler()
+	if resp := doRequest(t, h, withKey(formRequest("POST", "/v1/locks/team-a", ""), apitest.TeamReadWriteKey)); resp.StatusCode != 201 {
+		t.Errorf("got status %d, want 201", resp.StatusCode)
 	}
 }

@@ -85,7 +85,7 @@ func rejectionCodeMessage(p *Problem) string {
 	case r.Code == lease.LockHeld && len(p.LockNames) > 1:
 		return name + " is held, and the request must acquire all of its locks atomically"
 	case r.Code == lease.Forbidden && r.InvalidParam == "lease":
-		return "the lease belongs to an API key with other prefixes; create a new lease with this key"
+		return "the lease was created or is used with other API key prefixes; create a new lease with this key"
 	case r.Code == lease.Forbidden: // the caller may not learn the other names
 		return "nothing was released, because the same grant or lease includes names outside the API key's prefixes; " +
 			"use a key that covers all of them"
