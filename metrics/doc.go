@@ -19,6 +19,6 @@
 //     counts nothing.
 //
 // Clients cannot choose label values: owners and lease IDs are never labels, and resource names are labels only if an
-// operator has selected them (see [New]). The exception is the round series, which are labeled by lock name;
-// see [MaxJobs].
+// operator has selected them (see [New]). The exceptions are the round series (see [MaxJobs]) and the elections in
+// [Gauges.Leaderships], whose numbers are limited.
 package metrics

@@ -35,6 +35,8 @@ type Gauges struct {
 	Connections    int `gauge:"connections" help:"Open client connections."`
 	MaxConnections int `gauge:"connections_limit" help:"Maximum number of open client connections. At the limit, idle connections are closed."`
 
+	LeadershipsTruncated bool `gauge:"election_series_truncated" help:"1 if this node has candidates in too many elections to export sidelock_election_is_leader for all of them."`
+
 	HasState bool // the node has a replica that was recently up to date
 
 	// Replicated state, as far as this node has applied it.
@@ -71,7 +73,7 @@ type Gauges struct {
 	Certificates   map[string]Certificate // by use: "peer", "ca" or "api"
 	Holds          map[string]HoldCounts  // holds open on this node, by kind
 	Waiters        map[string]int         // by kind; nil if unknown
-	Leaderships    map[string]bool        // whether a candidate on this node leads, by listed name
+	Leaderships    map[string]bool        // whether a candidate on this node leads, by election
 	LockAges       map[string]float64     // in seconds, by listed name
 	Resources      []Resource             // resources selected for their own series
 	Rounds         []Round                // see MaxJobs
@@ -198,7 +200,8 @@ func emitHoldersAndWaiters(emit func(string, float64, prometheus.Labels, string)
 	}
 	for name, leads := range g.Leaderships {
 		emit("election_is_leader", gaugeValue(reflect.ValueOf(leads)), prometheus.Labels{"name": name},
-			"1 if a candidate on this node leads an election listed in --metrics-names, as in /health/leader.")
+			"1 if a candidate on this node leads the election, as in /health/leader. Covers --metrics-names and, "+
+				"without API keys, the elections with a candidate on this node.")
 	}
 	for name, seconds := range g.LockAges {
 		emit("lock_age_seconds", seconds, prometheus.Labels{"name": name},

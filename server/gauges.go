@@ -81,6 +81,7 @@ func (g gaugeSource) read() metrics.Gauges {
 		g.addJobs(&out, time.Now())
 	}
 	g.addHoldersAndWaiters(&out)
+	g.addLeaderships(&out)
 	if g.cfg.AuditRecordsDropped != nil {
 		out.AuditRecordsDropped = g.cfg.AuditRecordsDropped()
 	}
@@ -99,8 +100,30 @@ func alarmGauges(active []alarm.Alarm) map[string]bool {
 	return gauges
 }
 
-// addHoldersAndWaiters adds the gauges that are labeled with a kind or a listed name. Prefixes have no gauges, because
-// those would need a scan.
+// listedNames returns the exact names in --metrics-names. Prefixes have no gauges, because those would need a scan.
+func (g gaugeSource) listedNames() (names []string) {
+	for _, name := range g.cfg.MetricsNames {
+		if _, isPrefix := metrics.ParsePrefix(name); !isPrefix {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// addLeaderships adds the leader check of each listed name and each election with a local candidate. A node with API
+// keys omits the latter, because its tenants must not see each other's names.
+func (g gaugeSource) addLeaderships(out *metrics.Gauges) {
+	var local []string
+	if g.cfg.APIAuthFile == "" {
+		local, out.LeadershipsTruncated = g.node.LocalElections()
+	}
+	out.Leaderships = map[string]bool{}
+	for _, name := range append(local, g.listedNames()...) {
+		_, _, out.Leaderships[name] = g.node.IsLeader(name)
+	}
+}
+
+// addHoldersAndWaiters adds the gauges that are labeled with a kind or a listed name.
 func (g gaugeSource) addHoldersAndWaiters(out *metrics.Gauges) {
 	lock, election := lease.KindLock.Singular(), lease.KindElection.Singular()
 	out.Holds = map[string]metrics.HoldCounts{
@@ -111,17 +134,11 @@ func (g gaugeSource) addHoldersAndWaiters(out *metrics.Gauges) {
 		waiters, standbys := g.node.WaiterCounts()
 		out.Waiters = map[string]int{lock: waiters, election: standbys}
 	}
-	out.Leaderships = map[string]bool{}
-	for _, name := range g.cfg.MetricsNames {
-		if _, isPrefix := metrics.ParsePrefix(name); !isPrefix {
-			_, _, out.Leaderships[name] = g.node.IsLeader(name)
-		}
-	}
 	if !out.HasState {
 		return
 	}
 	out.LockAges = map[string]float64{}
-	for name := range out.Leaderships {
+	for _, name := range g.listedNames() {
 		out.LockAges[name] = g.node.LockAge(name).Seconds()
 		for _, kind := range []lease.ResourceKind{lease.KindLock, lease.KindElection} {
 			// The list does not say which names are elections, and a lock must not look like an election without a leader.

@@ -55,6 +55,7 @@ type trackedLease struct {
 	group          *renewalGroup // set by add
 	renewal        lease.Renewal
 	resourceNames  []string // resources that the lease holds or waits for
+	ttl            time.Duration
 	interval       time.Duration
 	nextRenewalAt  time.Time
 	onResult       func(renewalResult)                  // called after each attempt; may be nil; must not block
@@ -99,6 +100,7 @@ func newTrackedLease(c *lease.Command, hold bool, ttl time.Duration, onResult fu
 	return &trackedLease{
 		renewal:        r,
 		resourceNames:  c.Names(),
+		ttl:            ttl,
 		interval:       renewInterval(ttl, hold),
 		onResult:       onResult,
 		describeClient: describe,
@@ -107,6 +109,7 @@ func newTrackedLease(c *lease.Command, hold bool, ttl time.Duration, onResult fu
 
 // add starts renewing l at its interval until remove is called.
 func (r *renewer) add(caller budget.Caller, l *trackedLease) {
+	r.service.campaigns.recordConnected(l, r.service.cfg.BootTime())
 	key := caller.KeyName()
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -234,8 +237,10 @@ func (r *renewer) renewBatch(ctx context.Context, batch []*trackedLease) {
 	ctx, cancel := context.WithTimeout(ctx, r.responseTimeout(batch))
 	defer cancel()
 	c := lease.Command{Op: lease.OpKeepAlive, Renewals: make([]lease.Renewal, len(batch))}
+	now := r.service.cfg.BootTime()
 	for i, l := range batch {
 		c.Renewals[i] = l.nextRenewal()
+		r.service.campaigns.recordConnected(l, now)
 	}
 	out, _, err := r.service.submit(ctx, commandSubmission{
 		command:             c,

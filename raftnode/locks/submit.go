@@ -118,6 +118,7 @@ func (s *Service) submit(ctx context.Context, sub commandSubmission) (TimedResul
 		out.createdBeforeResend = created
 		out.NewGrants = newGrants
 		s.updateElectionCache(ctx, c, &out)
+		s.campaigns.recordResult(c, &out)
 		return out, id, nil
 	}
 }

@@ -1,0 +1,108 @@
+package locks
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/lease"
+)
+
+func mustApply(t *testing.T, s *Service, c lease.Command) {
+	t.Helper()
+	if out, err := s.Do(t.Context(), c); err != nil || out.Code != lease.OK {
+		t.Fatalf("%+v: %s, %v", c, out.Code, err)
+	}
+}
+
+func wantLocalElections(t *testing.T, s *Service, wantTruncated bool, want ...string) {
+	t.Helper()
+	got, truncated := s.LocalElections()
+	if slices.Sort(got); !slices.Equal(got, want) || truncated != wantTruncated {
+		t.Fatalf("got %q, truncated=%t; want %q, %t", got, truncated, want, wantTruncated)
+	}
+}
+
+func TestLocalElections_Standby_IsListedUntilOneTTLAfterLastRenewal(t *testing.T) {
+	standby := acquireCmd(lease.KindElection, "e", "standby")
+	standby.Wait = true
+	renew := lease.Command{Op: lease.OpRenew, Kind: standby.Kind, Name: standby.Name, Lease: standby.Lease}
+	poll := func(renewOnce func(*testing.T, *Service)) func(*testing.T, *Service) {
+		return func(t *testing.T, s *Service) {
+			mustApply(t, s, standby)
+			for range 20 {
+				time.Sleep(3 * time.Second)
+				renewOnce(t, s)
+			}
+		}
+	}
+	for name, campaignForAMinute := range map[string]func(*testing.T, *Service){
+		"campaigns": poll(func(t *testing.T, s *Service) { mustApply(t, s, standby) }),
+		"renewals":  poll(func(t *testing.T, s *Service) { mustApply(t, s, renew) }),
+		"pipeline":  poll(func(t *testing.T, s *Service) { s.Start(t.Context(), renew, func(TimedResult, error) {}) }),
+		"lease renewals": poll(func(t *testing.T, s *Service) {
+			mustApply(t, s, lease.Command{Op: lease.OpRenewLease, Lease: standby.Lease})
+		}),
+		"long poll": func(t *testing.T, s *Service) {
+			mustApply(t, s, standby)
+			_, _ = s.RenewCampaignUntilChange(t.Context(), renew, time.Minute)
+		},
+		"hold": func(t *testing.T, s *Service) {
+			h, _, err := s.Hold(t.Context(), standby, time.Hour)
+			if err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Minute)
+			h.Close(CloseOptions{})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withService(t, func(t *testing.T, _ *fakeCluster, s *Service) {
+				leader := acquireCmd(lease.KindElection, "e", "leader")
+				leader.TTL = time.Hour
+				mustApply(t, s, leader)
+				s.campaigns.remove("", leader.Lease) // as if it used another sidecar
+				mustApply(t, s, acquireCmd(lease.KindLock, "not-an-election", "holder"))
+				go campaignForAMinute(t, s)
+				for range 60 {
+					time.Sleep(time.Second)
+					wantLocalElections(t, s, false, "e")
+				}
+				time.Sleep(standby.TTL + time.Second)
+				wantLocalElections(t, s, false)
+			})
+		})
+	}
+}
+
+func TestLocalElections_TooMany_KeepsSelectionAndReportsTruncation(t *testing.T) {
+	withService(t, func(t *testing.T, _ *fakeCluster, s *Service) {
+		campaign := func(name string) lease.Command { return acquireCmd(lease.KindElection, name, name) }
+		var names []string
+		for i := range MaxLocalElections {
+			names = append(names, fmt.Sprintf("e%03d", i))
+			mustApply(t, s, campaign(names[i]))
+		}
+		wantLocalElections(t, s, false, names...)
+		mustApply(t, s, campaign("a"))
+		wantLocalElections(t, s, true, names...)
+
+		mustApply(t, s, releaseCmd(campaign(names[0])))
+		mustApply(t, s, campaign("a"))
+		names[0] = "a"
+		wantLocalElections(t, s, true, names...)
+		time.Sleep(campaign("a").TTL)
+		wantLocalElections(t, s, false)
+	})
+}
+
+func TestCampaignSet_ManyCandidates_BoundsMemory(t *testing.T) {
+	cs := newCampaignSet()
+	for i := range 10_000 {
+		cs.add(candidate{fmt.Sprint(i % 200), lease.ID(fmt.Sprint(i))}, 0, time.Hour)
+	}
+	if want := MaxLocalElections * maxCampaignsPerElection; len(cs.expiresAt) != want || len(cs.byLease) != want {
+		t.Errorf("got %d campaigns and %d leases, want %d", len(cs.expiresAt), len(cs.byLease), want)
+	}
+}
