@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/api"
+	"github.com/sidelock/sidelock/cli/internal/display"
 	"github.com/sidelock/sidelock/server/logging"
 )
 
@@ -56,6 +57,14 @@ func newProgressReporter(inv *invocation, giveUp context.CancelCauseFunc) *progr
 // print prints a line that is prefixed with the name of the command.
 func (p *progressReporter) print(format string, args ...any) {
 	fmt.Fprintf(p.out, "%s: %s\n", p.invocation.commandPath, fmt.Sprintf(format, args...))
+}
+
+// reportWaiting prints what the command is waiting for. holder is from [describeHolder], or empty if it is unknown.
+func (p *progressReporter) reportWaiting(resource, holder string) {
+	if holder != "" {
+		resource += ", " + holder
+	}
+	p.print("waiting for %s", display.ReplaceUnprintable(resource))
 }
 
 // setWaitDeadline sets the time of day at which a scheduled job will stop waiting for its lock.

@@ -90,7 +90,7 @@ func openTerminal(t *testing.T, cluster *testcluster.Cluster, env ...string) *te
 	bash := exec.Command("bash", "-c", interpreter)
 	bash.Dir = term.dir
 	bash.Env = append([]string{"PATH=" + os.Getenv("PATH"), "HOME=" + term.home, "CURL_HOME=" + term.home, "TMPDIR=" + term.home,
-		"DONE=" + doneMarker,
+		"DONE=" + doneMarker, "RUNNER_TEMP=" + term.home,
 		"SIDELOCK_SERVER=http://" + cluster.Nodes[0].API}, env...)
 	bash.ExtraFiles = []*os.File{in}
 	bash.Stdout, bash.Stderr = printed, printed
