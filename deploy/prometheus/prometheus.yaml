@@ -1,7 +1,7 @@
 # Three alternatives for discovering the sidecars; keep one. Each sidecar needs --ops-addr, usually on port 5627.
 #
 # The alerts and the dashboard require a separate job for each cluster, with "sidelock" in the job name. Two clusters in
-# one job trigger the SidelockMultipleClusters alert.
+# one job trigger the SidelockMultipleClusters alert, unless their namespace labels differ.
 
 global:
   scrape_interval: 15s
@@ -29,7 +29,7 @@ scrape_configs:
       - role: pod
     relabel_configs:
       - source_labels: [__meta_kubernetes_pod_container_port_name, __meta_kubernetes_pod_label_sidelock_cluster]
-        regex: ops;.+
+        regex: (sidelock-)?ops;.+
         action: keep
       # Ignore terminated pods.
       - source_labels: [__meta_kubernetes_pod_phase]
@@ -39,5 +39,7 @@ scrape_configs:
         separator: /
         target_label: job
         replacement: sidelock-$1
+      - source_labels: [__meta_kubernetes_namespace]
+        target_label: namespace
       - source_labels: [__meta_kubernetes_pod_name]
         target_label: instance

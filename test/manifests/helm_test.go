@@ -164,7 +164,7 @@ func TestChart_Variants_PassLintAndAllRules(t *testing.T) {
 		{"StatefulSet", exampleWithSpec(t, "StatefulSet", "podManagementPolicy: Parallel"), ""},
 		{"network policy", copyChart(t, "example"), "sidelock: {networkPolicy: {enabled: true, extraIngress: []}}"},
 		{"dedicated voters", exampleWithSpec(t, "Deployment", "strategy: {type: Recreate}"),
-			"{replicaCount: 1, " + dedicatedValues + "}"},
+			"{replicaCount: 1, sidelock: {dedicatedVoters: true, " + monitoringValues + "}}"},
 		{"autoscaled StatefulSet", exampleWithSpec(t, "StatefulSet", "").edit(exampleWorkloadFile, "replicas:", "# replicas:"),
 			dedicatedValues},
 	} {

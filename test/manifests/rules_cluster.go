@@ -231,8 +231,8 @@ func checkDisruptionBudget(m *manifest, _ serverFacts, errorf reportFunc) {
 	}
 }
 
-// checkSelectors checks that each label selector matches the intended pods. In particular, the Service must select
-// members but not proxies.
+// checkSelectors checks that each label selector matches the intended pods. In particular, a Service must select
+// members but not proxies, except that the Service for metrics must select both.
 func checkSelectors(m *manifest, _ serverFacts, errorf reportFunc) {
 	for _, w := range m.workloads() {
 		if w.selector != nil && !selectorMatches(w.selector, w.podTemplate.Labels) {
@@ -252,11 +252,25 @@ func checkSelectors(m *manifest, _ serverFacts, errorf reportFunc) {
 			errorf("%s: the label sidelock-role is %q, which contradicts --role", w.name, label)
 		}
 		for _, s := range m.services {
-			if labels.SelectorFromSet(s.Spec.Selector).Matches(labels.Set(w.podTemplate.Labels)) != w.canBeMember() {
+			selected := labels.SelectorFromSet(s.Spec.Selector).Matches(labels.Set(w.podTemplate.Labels))
+			switch scraped := m.isScraped(s); {
+			case scraped && !selected:
+				errorf("%s: Service %s does not select its pods, so they are not scraped", w.name, s.Name)
+			case !scraped && selected != w.canBeMember():
 				errorf("%s: Service %s must select members and must not select proxies", w.name, s.Name)
 			}
 		}
 	}
+}
+
+// isScraped reports whether a ServiceMonitor selects the Service.
+func (m *manifest) isScraped(s corev1.Service) bool {
+	for _, monitor := range m.serviceMonitors {
+		if selectorMatches(&monitor.Spec.Selector, s.Labels) {
+			return true
+		}
+	}
+	return false
 }
 
 // checkBootstrapPodCount checks the number of pods that start in parallel. There must be enough to bootstrap one

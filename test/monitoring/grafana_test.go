@@ -69,25 +69,36 @@ type dashboardPanel struct {
 	Targets     []struct{ Expr string }
 }
 
-func dashboardPanels(t *testing.T) []dashboardPanel {
+type dashboard struct {
+	Time   struct{ From string }
+	Panels []dashboardPanel
+}
+
+func readDashboard(t *testing.T) dashboard {
 	t.Helper()
-	var board struct{ Panels []dashboardPanel }
+	var board dashboard
 	if err := json.Unmarshal([]byte(readFile(t, dashboardFile)), &board); err != nil {
 		t.Fatal(err)
 	}
-	return board.Panels
+	return board
+}
+
+// expandVariables substitutes Grafana's variables in a query.
+func (d dashboard) expandVariables(query string) string {
+	return strings.NewReplacer("$job", "sidelock", "$instance", ".*", "$__rate_interval", "1m",
+		"$__range", strings.TrimPrefix(d.Time.From, "now-")).Replace(query)
 }
 
 // dashboardQueries returns the queries of all panels, with Grafana's variables substituted.
 func dashboardQueries(t *testing.T) (queries []string) {
 	t.Helper()
-	variables := strings.NewReplacer("$job", "sidelock", "$instance", ".*", "$__rate_interval", "1m")
-	for _, panel := range dashboardPanels(t) {
+	board := readDashboard(t)
+	for _, panel := range board.Panels {
 		if (panel.Type == "row") != (len(panel.Targets) == 0) {
 			t.Errorf("panel %q: a %s with %d queries", panel.Title, panel.Type, len(panel.Targets))
 		}
 		for _, target := range panel.Targets {
-			query := variables.Replace(target.Expr)
+			query := board.expandVariables(target.Expr)
 			if strings.Contains(query, "$") {
 				t.Errorf("panel %q has a variable that this test does not know: %s", panel.Title, target.Expr)
 			}

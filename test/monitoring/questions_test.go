@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -119,7 +120,7 @@ func (a application) checkLock(m lockMethod) {
 	a.await(`max(sidelock_waiters{kind="lock"}) == 1`,
 		fmt.Sprintf(`sum(sidelock_acquire_duration_seconds_count{name=%q}) == 2`, m.label))
 	untilQueued := time.Since(start).Seconds()
-	// Once a scrape 150 ms later still shows the waiter, its wait and the rival's hold are above the bucket for 0.1 s.
+	// Once a scrape 150 ms later still shows the waiter, its wait and the rival's hold are longer than 0.1 s.
 	a.await(fmt.Sprintf(`sidelock_waiters{kind="lock"} == 1 and timestamp(sidelock_waiters) * 1000 > %d`, time.Now().UnixMilli()+150))
 	if m.label == m.lockName() {
 		a.await(fmt.Sprintf(`sidelock_lock_age_seconds{name=%q} > 0.1`, m.label), `count(sidelock_lock_age_seconds > 0) == 1`)
@@ -128,12 +129,14 @@ func (a application) checkLock(m lockMethod) {
 	if err := <-done; err != nil {
 		t.Fatalf("%s: %v", m.label, err)
 	}
-	limit := 5 * time.Since(start).Seconds() // a bucket ends at up to five times its start
-	a.wantAnswer(holdTime, m.label, 0.1, limit)
-	a.wantAnswer(waitTime, m.label, 0.1, limit)
-	a.wantAnswer(acquireLatency, m.label, 0, limit)
-	a.wantAnswer(refusals, m.label, 1, 1.4) // increase() extrapolates
-	a.wantAnswer(lostGrants, m.label, 1, 1.4)
+	elapsed := time.Since(start).Seconds()
+	a.wantAnswer(holdTime, m.label, 0.05, elapsed) // the mean of the rival's hold and the application's short one
+	a.wantAnswer(waitTime, m.label, 0.1, elapsed)
+	a.wantMean(holdTime, m.label, "sidelock_grant_duration_seconds")
+	a.wantMean(waitTime, m.label, "sidelock_lock_wait_seconds")
+	a.wantMean(acquireLatency, m.label, "sidelock_acquire_duration_seconds")
+	a.wantAnswer(refusals, m.label, 1, 1)
+	a.wantAnswer(lostGrants, m.label, 1, 1)
 	a.await(fmt.Sprintf(`sum(sidelock_acquire_duration_seconds_sum{name=%q}) < %f`, m.label, untilQueued))
 }
 
@@ -182,20 +185,75 @@ func (a application) checkElection() {
 	a.wantAnswer(whoLeads, "mail", 1, 1)
 	a.await(`sidelock_election_is_leader == 1 and on (instance) ` + onProxy)
 	a.wantAnswer(standbys, "mail", 0, 0)
-	a.wantAnswer(leaderChanges, "mail", 2, 2.4)
+	a.wantAnswer(leaderChanges, "mail", 2, 2)
 }
 
 // wantAnswer waits until both the guide's query and the panel for a question return a value from low to high for a name.
 func (a application) wantAnswer(question int, name string, low, high float64) {
 	a.t.Helper()
-	guide := regexp.MustCompile(`(?m)^# .*\?\n(.+)$`).FindAllStringSubmatch(readFile(a.t, guideFile), -1)
-	if len(guide) != questionCount {
-		a.t.Fatalf("%s has %d queries, want %d", guideFile, len(guide), questionCount)
+	for _, query := range questionQueries(a.t, question, name) {
+		a.await(fmt.Sprintf(`%s >= %f <= %f`, query, low, high))
 	}
-	variables := strings.NewReplacer("$job", "sidelock", "$__rate_interval", "1h", "nightly", name)
-	for _, query := range []string{guide[question][1], dashboardPanels(a.t)[1+question].Targets[0].Expr} {
-		a.await(fmt.Sprintf(`sum((%s) and on (name) label_replace(vector(1), "name", %q, "", "")) >= %f <= %f`,
-			variables.Replace(query), name, low, high))
+}
+
+// wantMean waits until the answers to a question are within 0.1% of the mean of all that a histogram has recorded.
+func (a application) wantMean(question int, name, histogram string) {
+	a.t.Helper()
+	mean := fmt.Sprintf(`sum(%[1]s_sum{name=%[2]q}) / sum(%[1]s_count{name=%[2]q})`, histogram, name)
+	for _, query := range questionQueries(a.t, question, name) {
+		a.await(fmt.Sprintf(`%s / (%s) > 0.999 < 1.001`, query, mean))
+	}
+}
+
+// questionQueries returns the guide's and the dashboard's query for a question, each reduced to one value for a name.
+// The dashboard has its default time range.
+func questionQueries(t *testing.T, question int, name string) (queries []string) {
+	t.Helper()
+	guide := regexp.MustCompile(`(?m)^# .*\?\n(.+(?:\n .+)*)`).FindAllStringSubmatch(readFile(t, guideFile), -1)
+	if len(guide) != questionCount {
+		t.Fatalf("%s has %d queries, want %d", guideFile, len(guide), questionCount)
+	}
+	board := readDashboard(t)
+	for _, query := range []string{guide[question][1], board.expandVariables(board.Panels[1+question].Targets[0].Expr)} {
+		queries = append(queries, fmt.Sprintf(`sum((%s) and on (name) label_replace(vector(1), "name", %q, "", ""))`,
+			strings.ReplaceAll(query, "nightly", name), name))
+	}
+	return queries
+}
+
+// TestQuestions_NightlyJob_AnsweredAllDay records one event of each kind at 02:00, and restarts the node at 12:00.
+func TestQuestions_NightlyJob_AnsweredAllDay(t *testing.T) {
+	t.Parallel()
+	testenv.Require(t, "promtool")
+	var series, checks strings.Builder
+	for _, c := range []struct {
+		question           int
+		metric, kind, name string
+		want               float64
+	}{
+		{leaderChanges, "sidelock_grants_total", "election", "mail", 1},
+		{lostGrants, "sidelock_grants_ended_total", "lock", "nightly", 1},
+		{holdTime, "sidelock_grant_duration_seconds_sum", "lock", "nightly", 3900},
+		{waitTime, "sidelock_lock_wait_seconds_sum", "", "nightly", 17},
+		{refusals, "sidelock_acquire_rejections_total", "lock", "nightly", 1},
+		{acquireLatency, "sidelock_acquire_duration_seconds_sum", "lock", "nightly", 0.003},
+	} {
+		const input = `{series: '%s{job="sidelock", kind=%q, name=%q}', values: 0+0x119 %g+0x599 0+0x840},`
+		fmt.Fprintf(&series, input, c.metric, c.kind, c.name, c.want)
+		if histogram, ok := strings.CutSuffix(c.metric, "_sum"); ok {
+			fmt.Fprintf(&series, input, histogram+"_count", c.kind, c.name, 1.0)
+		}
+		for _, query := range questionQueries(t, c.question, c.name) {
+			for _, at := range []string{"2h30s", "9h30s", "25h30s"} { // between scrapes, so that increase() extrapolates
+				fmt.Fprintf(&checks, `{expr: %q, eval_time: %s, exp_samples: [{labels: "{}", value: %g}]},`,
+					"round("+query+", 1e-6)", at, c.want)
+			}
+		}
+	}
+	file := filepath.Join(t.TempDir(), "questions.yaml")
+	writeFile(t, file, fmt.Sprintf(`tests: [{interval: 1m, input_series: [%s], promql_expr_test: [%s]}]`, &series, &checks))
+	if out, err := exec.Command("promtool", "test", "rules", file).CombinedOutput(); err != nil {
+		t.Errorf("promtool: %v\n%s", err, out)
 	}
 }
 

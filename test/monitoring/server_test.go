@@ -26,10 +26,21 @@ type prometheus struct {
 // kernel chooses all ports.
 func startPrometheus(t *testing.T, cluster *testcluster.Cluster, program string) *prometheus {
 	t.Helper()
+	return startPrometheusForNamespaces(t, cluster, program, map[string]*testcluster.Cluster{"": cluster})
+}
+
+// startPrometheusForNamespaces scrapes several clusters in one job, and labels each with its namespace unless that is
+// empty. The server stops along with owner.
+func startPrometheusForNamespaces(t *testing.T, owner *testcluster.Cluster, program string,
+	byNamespace map[string]*testcluster.Cluster,
+) *prometheus {
+	t.Helper()
 	var targets []string
-	for _, n := range cluster.Nodes {
-		targets = append(targets, awaitLogMatch(t, n.Name, func() string { return n.Log() },
-			`msg="serving probes and metrics" addr=(\S+)`))
+	for namespace, cluster := range byNamespace {
+		for _, n := range cluster.Nodes {
+			address := awaitLogMatch(t, n.Name, n.Log, `msg="serving probes and metrics" addr=(\S+)`)
+			targets = append(targets, fmt.Sprintf("{targets: [%q], labels: {namespace: %q}}", address, namespace))
+		}
 	}
 	rules, err := filepath.Abs(rulesFile)
 	if err != nil {
@@ -40,9 +51,9 @@ func startPrometheus(t *testing.T, cluster *testcluster.Cluster, program string)
 	writeFile(t, config, fmt.Sprintf(`
 global: {scrape_interval: 250ms, evaluation_interval: 1s}
 rule_files: [%q]
-scrape_configs: [{job_name: sidelock, static_configs: [{targets: [%s]}]}]
+scrape_configs: [{job_name: sidelock, static_configs: [%s]}]
 `, rules, strings.Join(targets, ", ")))
-	log := cluster.StartBackgroundProgram(program, "--config.file", config, "--storage.tsdb.path", filepath.Join(dir, "data"),
+	log := owner.StartBackgroundProgram(program, "--config.file", config, "--storage.tsdb.path", filepath.Join(dir, "data"),
 		"--web.listen-address", "127.0.0.1:0")
 	address := awaitLogMatch(t, "Prometheus", func() string { return readFile(t, log) }, `msg="Listening on" address=(\S+)`)
 	return &prometheus{t, "http://" + address}

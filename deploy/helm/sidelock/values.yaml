@@ -141,6 +141,7 @@ networkPolicy:
   # so it requires this setting. Use [] if the application accepts no connections.
   # extraIngress: [{ports: [{port: 8080}]}]
 
+# For metrics and alerts per lock or election, list the names in extraArgs: ["--metrics-names=mail,nightly"].
 metrics:
   # Requires the Prometheus Operator.
   serviceMonitor:

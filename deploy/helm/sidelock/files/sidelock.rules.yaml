@@ -1,4 +1,5 @@
-# Alerts for sidelock clusters. Each cluster needs its own Prometheus job (see prometheus.yaml).
+# Alerts for sidelock clusters. Each cluster needs its own Prometheus job (see prometheus.yaml) or namespace.
+# Every rule keeps the namespace label, if the targets have one, because alerts are usually routed by it.
 # docs/operations/troubleshooting.md has a runbook for each alert.
 # To test the rules, run: promtool test rules sidelock.rules.test.yaml
 
@@ -15,7 +16,7 @@ groups:
           runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelocktargetdown
 
       - alert: SidelockNoLeader
-        expr: max by (job) (sidelock_raft_has_leader) == 0
+        expr: max by (namespace, job) (sidelock_raft_has_leader) == 0
         for: 30s
         labels: {severity: critical}
         annotations:
@@ -24,7 +25,7 @@ groups:
           runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelocknoleader
 
       - alert: SidelockNoCommits
-        expr: max by (job) (sidelock_raft_commit_wait_seconds) > 5
+        expr: max by (namespace, job) (sidelock_raft_commit_wait_seconds) > 5
         for: 30s
         labels: {severity: critical}
         annotations:
@@ -35,7 +36,7 @@ groups:
       # SidelockNoLeader requires at least one scraped sidecar. If Prometheus discovers no targets at all, SidelockDown
       # does not fire either, so add an alert on absent(up{job="YOURS"}).
       - alert: SidelockDown
-        expr: max by (job) (up{job=~".*sidelock.*"}) == 0
+        expr: max by (namespace, job) (up{job=~".*sidelock.*"}) == 0
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -47,8 +48,8 @@ groups:
       # restarts.
       - alert: SidelockNoFailureTolerance
         expr: >-
-          max by (job) (sidelock_raft_failure_tolerance) == 0
-          and on (job) sum by (job) (max by (job, role) (sidelock_nodes)) >= 3
+          max by (namespace, job) (sidelock_raft_failure_tolerance) == 0
+          and on (namespace, job) sum by (namespace, job) (max by (namespace, job, role) (sidelock_nodes)) >= 3
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -57,7 +58,7 @@ groups:
           runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelocknofailuretolerance
 
       - alert: SidelockMultipleClusters
-        expr: count by (job) (count by (job, cluster_id) (sidelock_cluster_info)) > 1
+        expr: count by (namespace, job) (count by (namespace, job, cluster_id) (sidelock_cluster_info)) > 1
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -66,15 +67,17 @@ groups:
           runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockmultipleclusters
 
       # Covers the elections in --metrics-names. If no node reports an election's holders, as in a Raft outage, the rule
-      # falls back to the leader checks of the sidecars. Those are also 0 for the name of a lock, so the fallback applies
-      # only to names that recently had a leader, or whose alert is already active.
+      # falls back to the leader checks of the sidecars. Those are also 0 for the name of a lock, so the fallback
+      # applies only to names that recently had a leader, or whose alert is already active. Unlisted elections have
+      # leader checks too, but only listed names have a latency histogram, which every node exports from its start.
       - alert: SidelockElectionWithoutLeader
         expr: >-
           (
-          max by (job, name) (sidelock_resource_holders{kind="election"})
-          or max by (job, name) (sidelock_election_is_leader) and on (job, name)
+          max by (namespace, job, name) (sidelock_resource_holders{kind="election"})
+          or max by (namespace, job, name) (sidelock_election_is_leader) and on (namespace, job, name)
           (max_over_time(sidelock_election_is_leader[1h]) == 1 or ALERTS{alertname="SidelockElectionWithoutLeader"})
           ) == 0
+          and on (namespace, job, name) sidelock_acquire_duration_seconds_count{kind="election"}
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -85,9 +88,9 @@ groups:
       # Fires on more than 10 expirations in 5 minutes, if that is over three times the rate of the preceding hour.
       - alert: SidelockExpirySpike
         expr: >-
-          sum by (job) (increase(sidelock_grants_ended_total{reason="expired"}[5m])) > 10
-          and on (job) sum by (job) (rate(sidelock_grants_ended_total{reason="expired"}[5m]))
-          > 3 * sum by (job) (rate(sidelock_grants_ended_total{reason="expired"}[1h] offset 5m))
+          sum by (namespace, job) (increase(sidelock_grants_ended_total{reason="expired"}[5m])) > 10
+          and on (namespace, job) sum by (namespace, job) (rate(sidelock_grants_ended_total{reason="expired"}[5m]))
+          > 3 * sum by (namespace, job) (rate(sidelock_grants_ended_total{reason="expired"}[1h] offset 5m))
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -98,8 +101,8 @@ groups:
       # Each election starts a new term. A rolling restart may cause one election per voter.
       - alert: SidelockLeaderFlapping
         expr: >-
-          max by (job) (sidelock_raft_term) - max by (job) (sidelock_raft_term offset 15m)
-          > 1 + max by (job) (sidelock_nodes{role="voter"})
+          max by (namespace, job) (sidelock_raft_term) - max by (namespace, job) (sidelock_raft_term offset 15m)
+          > 1 + max by (namespace, job) (sidelock_nodes{role="voter"})
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -111,8 +114,8 @@ groups:
       # link affects only one.
       - alert: SidelockLinkFlapping
         expr: >-
-          increase(sidelock_raft_leader_changes_total[15m]) / 2 - on (job) group_left ()
-          (max by (job) (sidelock_raft_term) - max by (job) (sidelock_raft_term offset 15m)) > 5
+          increase(sidelock_raft_leader_changes_total[15m]) / 2 - on (namespace, job) group_left ()
+          (max by (namespace, job) (sidelock_raft_term) - max by (namespace, job) (sidelock_raft_term offset 15m)) > 5
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -122,7 +125,7 @@ groups:
 
       # Only a successful round resets the metric, so the alert also fires for a job that fails every few minutes.
       - alert: SidelockRoundOverdue
-        expr: max by (job, name) (sidelock_round_overdue_seconds) > 60
+        expr: max by (namespace, job, name) (sidelock_round_overdue_seconds) > 60
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -131,7 +134,7 @@ groups:
           runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockroundoverdue
 
       - alert: SidelockTooManyOverdueJobs
-        expr: max by (job, api_key) (sidelock_round_overdue_omitted_jobs) > 0
+        expr: max by (namespace, job, api_key) (sidelock_round_overdue_omitted_jobs) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -140,7 +143,9 @@ groups:
           runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelocktoomanyoverduejobs
 
       - alert: SidelockSlowFsync
-        expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(sidelock_fsync_duration_seconds_bucket[5m]))) > 0.1
+        expr: >-
+          histogram_quantile(0.99,
+          sum by (namespace, job, instance, le) (rate(sidelock_fsync_duration_seconds_bucket[5m]))) > 0.1
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -179,7 +184,7 @@ groups:
           runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockalarm
 
       - alert: SidelockAlarm
-        expr: max by (job, type) (sidelock_alarm{type=~"rounds_full|values_full|split_brain"}) == 1
+        expr: max by (namespace, job, type) (sidelock_alarm{type=~"rounds_full|values_full|split_brain"}) == 1
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -191,7 +196,7 @@ groups:
       - alert: SidelockNodeUnavailable
         expr: >-
           (sidelock_ready == 0 or sidelock_raft_has_leader == 0)
-          and on (job) max by (job) (sidelock_raft_has_leader) == 1
+          and on (namespace, job) max by (namespace, job) (sidelock_raft_has_leader) == 1
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -202,7 +207,7 @@ groups:
       # The `limit` label identifies the limit being approached. Templates cannot use a rule's own labels, so each limit
       # has a separate rule.
       - alert: SidelockNearLimit
-        expr: max by (job) (sidelock_leases) / max by (job) (sidelock_leases_limit) > 0.8
+        expr: max by (namespace, job) (sidelock_leases) / max by (namespace, job) (sidelock_leases_limit) > 0.8
         for: 5m
         labels: {severity: warning, limit: leases}
         annotations:
@@ -211,7 +216,9 @@ groups:
           runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelocknearlimit
 
       - alert: SidelockNearLimit
-        expr: max by (job) (sidelock_state_bytes) / max by (job) (sidelock_state_limit_bytes) > 0.8
+        expr: >-
+          max by (namespace, job) (sidelock_state_bytes)
+          / max by (namespace, job) (sidelock_state_limit_bytes) > 0.8
         for: 5m
         labels: {severity: warning, limit: bytes}
         annotations:
@@ -220,7 +227,9 @@ groups:
           runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelocknearlimit
 
       - alert: SidelockNearLimit
-        expr: max by (job) (sidelock_value_bytes) / max by (job) (sidelock_value_limit_bytes) > 0.8
+        expr: >-
+          max by (namespace, job) (sidelock_value_bytes)
+          / max by (namespace, job) (sidelock_value_limit_bytes) > 0.8
         for: 5m
         labels: {severity: warning, limit: values}
         annotations:
@@ -229,7 +238,9 @@ groups:
           runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelocknearlimit
 
       - alert: SidelockNearLimit
-        expr: max by (job) (sidelock_round_histories) / max by (job) (sidelock_round_histories_limit) > 0.8
+        expr: >-
+          max by (namespace, job) (sidelock_round_histories)
+          / max by (namespace, job) (sidelock_round_histories_limit) > 0.8
         for: 5m
         labels: {severity: warning, limit: rounds}
         annotations:
@@ -258,7 +269,7 @@ groups:
           runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelocknearlimit
 
       - alert: SidelockLeaseLimitReached
-        expr: sum by (job) (increase(sidelock_requests_total{code="too_many_leases"}[5m])) > 0
+        expr: sum by (namespace, job) (increase(sidelock_requests_total{code="too_many_leases"}[5m])) > 0
         for: 2m
         labels: {severity: critical}
         annotations:
@@ -269,7 +280,9 @@ groups:
       # Growth that stops within 30 minutes is normal: an application has started, and its replicas are queued for
       # a lock.
       - alert: SidelockQueueGrowing
-        expr: max by (job) (sidelock_waiters{kind="lock"}) - max by (job) (sidelock_waiters{kind="lock"} offset 10m) > 20
+        expr: >-
+          max by (namespace, job) (sidelock_waiters{kind="lock"})
+          - max by (namespace, job) (sidelock_waiters{kind="lock"} offset 10m) > 20
         for: 30m
         labels: {severity: warning}
         annotations:
@@ -278,7 +291,7 @@ groups:
           runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockqueuegrowing
 
       - alert: SidelockRequestsRejected
-        expr: sum by (job, op, code) (increase(sidelock_requests_total{code=~"quota_exceeded|value_quota_exceeded|too_many_waiters|too_many_requests|overloaded|unauthenticated|certificate_expired|forbidden|host_not_allowed"}[5m])) > 0
+        expr: sum by (namespace, job, op, code) (increase(sidelock_requests_total{code=~"quota_exceeded|value_quota_exceeded|too_many_waiters|too_many_requests|overloaded|unauthenticated|certificate_expired|forbidden|host_not_allowed"}[5m])) > 0
         for: 5m # clients retry after an isolated rejection
         labels: {severity: warning}
         annotations:
@@ -287,7 +300,7 @@ groups:
           runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockrequestsrejected
 
       - alert: SidelockVersionSkew
-        expr: count by (job) (count by (job, version) (sidelock_build_info)) > 1
+        expr: count by (namespace, job) (count by (namespace, job, version) (sidelock_build_info)) > 1
         for: 1h
         labels: {severity: warning}
         annotations:

@@ -10,7 +10,8 @@ metadata:
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
-  selector: {{- include "sidelock.memberLabels" . | nindent 4 }}
+  # This includes the proxies, because only a candidate's own sidecar reports whether it leads.
+  selector: {{- include "sidelock.clusterLabels" . | nindent 4 }}
   ports:
     - {name: ops, port: 5627, targetPort: 5627}
 ---
