@@ -35,7 +35,7 @@ type Gauges struct {
 	Connections    int `gauge:"connections" help:"Open client connections."`
 	MaxConnections int `gauge:"connections_limit" help:"Maximum number of open client connections. At the limit, idle connections are closed."`
 
-	LeadershipsTruncated bool `gauge:"election_series_truncated" help:"1 if this node has candidates in too many elections to export sidelock_election_is_leader for all of them."`
+	LeadershipsTruncated bool `gauge:"election_series_truncated" help:"1 for one TTL after this node has omitted an election from sidelock_election_is_leader, because it had too many."`
 
 	HasState bool // the node has a replica that was recently up to date
 

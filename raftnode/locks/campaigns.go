@@ -21,16 +21,20 @@ const (
 // metrics, and does not know who leads. Times are in boot time. It is safe for concurrent use.
 type campaignSet struct {
 	mu             sync.Mutex
-	expiresAt      map[candidate]time.Duration
+	campaigns      map[candidate]campaignActivity
 	byElection     candidateIndex[string]
 	byLease        candidateIndex[lease.ID]
 	lastSweep      time.Duration
 	truncatedUntil time.Duration // when the last campaign that did not fit expires
 }
 
+type campaignActivity struct{ lastSeenAt, ttl time.Duration }
+
+func (a campaignActivity) expiresAt() time.Duration { return a.lastSeenAt + a.ttl }
+
 func newCampaignSet() *campaignSet {
 	return &campaignSet{
-		expiresAt:  map[candidate]time.Duration{},
+		campaigns:  map[candidate]campaignActivity{},
 		byElection: candidateIndex[string]{},
 		byLease:    candidateIndex[lease.ID]{},
 	}
@@ -49,12 +53,23 @@ func (s *Service) LocalElections() (names []string, truncated bool) {
 	return slices.Collect(maps.Keys(cs.byElection)), now < cs.truncatedUntil
 }
 
+// recordAttempt is called before a command is sent, so that a candidate that keeps trying stays known in an outage.
+func (cs *campaignSet) recordAttempt(c *lease.Command, now time.Duration) {
+	switch {
+	case c.Op == lease.OpAcquire && c.Kind == lease.KindElection:
+		// The TTL of an existing lease can differ from the default in the command.
+		cs.add(candidate{c.Name, c.Lease}, now, cmp.Or(cs.extendLease(c.Lease, now), c.TTL))
+	case c.Op == lease.OpRenew, c.Op == lease.OpRenewLease, c.Op == lease.OpCreateLease:
+		cs.extendLease(c.Lease, now)
+	}
+}
+
 // recordResult updates the set from the result of a command.
 func (cs *campaignSet) recordResult(c *lease.Command, out *TimedResult) {
-	if out.Code != lease.OK {
-		return
-	}
 	switch isElection := c.Kind == lease.KindElection; {
+	case out.Code == lease.LeaseEnded:
+		cs.remove("", c.Lease)
+	case out.Code != lease.OK:
 	case isElection && (c.Op == lease.OpAcquire || c.Op == lease.OpRenew):
 		cs.add(candidate{c.Name, c.Lease}, out.sentAt, out.TTL)
 	case isElection && c.Op == lease.OpRelease, c.Op == lease.OpRevokeLease:
@@ -64,9 +79,6 @@ func (cs *campaignSet) recordResult(c *lease.Command, out *TimedResult) {
 		if lead.Name != "" {
 			cs.add(candidate{lead.Name, c.Lease}, out.sentAt, out.TTL)
 		}
-	}
-	if c.Op == lease.OpRenewLease || c.Op == lease.OpCreateLease || c.Op == lease.OpRenew && c.Lease.IsExplicit() {
-		cs.extendLease(c.Lease, out.sentAt+out.TTL)
 	}
 }
 
@@ -83,28 +95,31 @@ func (cs *campaignSet) add(c candidate, now, ttl time.Duration) {
 	if now-cs.lastSweep >= cacheSweepInterval {
 		cs.removeExpiredLocked(now)
 	}
-	if _, known := cs.expiresAt[c]; !known {
+	if _, known := cs.campaigns[c]; !known {
 		switch others := cs.byElection[c.election]; {
 		case len(others) == 0 && len(cs.byElection) >= MaxLocalElections:
 			cs.truncatedUntil = max(cs.truncatedUntil, now+ttl)
 			return
 		case len(others) >= maxCampaignsPerElection:
-			byExpiry := func(a, b candidate) int { return cmp.Compare(cs.expiresAt[a], cs.expiresAt[b]) }
+			byExpiry := func(a, b candidate) int { return cmp.Compare(cs.campaigns[a].expiresAt(), cs.campaigns[b].expiresAt()) }
 			cs.deleteLocked(slices.MinFunc(others, byExpiry))
 		}
 		cs.byElection[c.election] = append(cs.byElection[c.election], c)
 		cs.byLease[c.leaseID] = append(cs.byLease[c.leaseID], c)
 	}
-	cs.expiresAt[c] = max(cs.expiresAt[c], now+ttl)
+	cs.campaigns[c] = campaignActivity{max(cs.campaigns[c].lastSeenAt, now), ttl}
 }
 
-// extendLease extends the known campaigns of a lease. The result of its renewal does not name those of a standby.
-func (cs *campaignSet) extendLease(id lease.ID, until time.Duration) {
+// extendLease extends the known campaigns of a lease, because the result of its renewal does not name those of a
+// standby. It returns their TTL, or 0 if there are none.
+func (cs *campaignSet) extendLease(id lease.ID, now time.Duration) (ttl time.Duration) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	for _, c := range cs.byLease[id] {
-		cs.expiresAt[c] = max(cs.expiresAt[c], until)
+		ttl = cs.campaigns[c].ttl
+		cs.campaigns[c] = campaignActivity{now, ttl}
 	}
+	return ttl
 }
 
 // remove removes a lease's campaign in an election. An empty name matches every election.
@@ -120,15 +135,15 @@ func (cs *campaignSet) remove(election string, id lease.ID) {
 
 func (cs *campaignSet) removeExpiredLocked(now time.Duration) {
 	cs.lastSweep = now
-	for c, at := range cs.expiresAt {
-		if at <= now {
+	for c, activity := range cs.campaigns {
+		if activity.expiresAt() <= now {
 			cs.deleteLocked(c)
 		}
 	}
 }
 
 func (cs *campaignSet) deleteLocked(c candidate) {
-	delete(cs.expiresAt, c)
+	delete(cs.campaigns, c)
 	cs.byElection.remove(c.election, c)
 	cs.byLease.remove(c.leaseID, c)
 }

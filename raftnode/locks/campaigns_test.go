@@ -1,6 +1,7 @@
 package locks
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"testing"
@@ -102,7 +103,24 @@ func TestCampaignSet_ManyCandidates_BoundsMemory(t *testing.T) {
 	for i := range 10_000 {
 		cs.add(candidate{fmt.Sprint(i % 200), lease.ID(fmt.Sprint(i))}, 0, time.Hour)
 	}
-	if want := MaxLocalElections * maxCampaignsPerElection; len(cs.expiresAt) != want || len(cs.byLease) != want {
-		t.Errorf("got %d campaigns and %d leases, want %d", len(cs.expiresAt), len(cs.byLease), want)
+	if want := MaxLocalElections * maxCampaignsPerElection; len(cs.campaigns) != want || len(cs.byLease) != want {
+		t.Errorf("got %d campaigns and %d leases, want %d", len(cs.campaigns), len(cs.byLease), want)
 	}
+}
+
+func TestLocalElections_Outage_KeepsCandidatesThatRetry(t *testing.T) {
+	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
+		old := acquireCmd(lease.KindElection, "old", "a")
+		mustApply(t, s, old)
+		g.down.Store(true)
+		for range 10 {
+			for _, c := range []lease.Command{{Op: lease.OpRenewLease, Lease: old.Lease}, acquireCmd(lease.KindElection, "new", "b")} {
+				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+				_, _ = s.Do(ctx, c)
+				cancel()
+			}
+			time.Sleep(time.Second)
+			wantLocalElections(t, s, false, "new", "old")
+		}
+	})
 }

@@ -75,6 +75,7 @@ func (s *Service) submit(ctx context.Context, sub commandSubmission) (TimedResul
 	if sub.firstAttempt != nil {
 		sent = sub.firstAttempt.sentAt
 	}
+	s.campaigns.recordAttempt(c, sent)
 	defer s.invalidateElectionCacheFor(c, sent)()
 	r := retrier{
 		service:             s,

@@ -200,3 +200,7 @@ func TestCIRecipes_SharedFileLostLockOrNoDirectory_FailStep(t *testing.T) {
 		}
 	})
 }
+
+func TestCIRecipes_FirstStepSkipped_CleanupSucceeds(t *testing.T) {
+	forEachCIRecipe(t, func(_ *testing.T, j *ciJob) { j.start(j.cleanup).wantSuccess() })
+}
