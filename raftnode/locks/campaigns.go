@@ -53,14 +53,31 @@ func (s *Service) LocalElections() (names []string, truncated bool) {
 	return slices.Collect(maps.Keys(cs.byElection)), now < cs.truncatedUntil
 }
 
-// recordAttempt is called before a command is sent, so that a candidate that keeps trying stays known in an outage.
-func (cs *campaignSet) recordAttempt(c *lease.Command, now time.Duration) {
-	switch {
-	case c.Op == lease.OpAcquire && c.Kind == lease.KindElection:
-		// The TTL of an existing lease can differ from the default in the command.
-		cs.add(candidate{c.Name, c.Lease}, now, cmp.Or(cs.extendLease(c.Lease, now), c.TTL))
-	case c.Op == lease.OpRenew, c.Op == lease.OpRenewLease, c.Op == lease.OpCreateLease:
-		cs.extendLease(c.Lease, now)
+func isCampaign(c *lease.Command) bool {
+	return c.Op == lease.OpAcquire && c.Kind == lease.KindElection
+}
+
+func isCampaignOrRenewal(c *lease.Command) bool {
+	return isCampaign(c) || c.Op == lease.OpRenew || c.Op == lease.OpRenewLease || c.Op == lease.OpCreateLease
+}
+
+// beginRequest keeps the campaigns of a command's lease until endRequest. Without a quorum, that can outlast their TTL.
+func (cs *campaignSet) beginRequest(c *lease.Command, now time.Duration) {
+	if isCampaignOrRenewal(c) {
+		cs.extendLease(c.Lease, now+maxResponseDelay)
+	}
+}
+
+// endRequest records the outcome of a command. A candidate that keeps trying during an outage stays in the set.
+func (cs *campaignSet) endRequest(c *lease.Command, out *TimedResult, err error, now time.Duration) {
+	ttl := c.TTL // only a default if the lease exists
+	if isCampaignOrRenewal(c) {
+		ttl = cmp.Or(cs.extendLease(c.Lease, now), ttl)
+	}
+	if err == nil {
+		cs.recordResult(c, out)
+	} else if isCampaign(c) {
+		cs.add(candidate{c.Name, c.Lease}, now, ttl)
 	}
 }
 
@@ -112,12 +129,12 @@ func (cs *campaignSet) add(c candidate, now, ttl time.Duration) {
 
 // extendLease extends the known campaigns of a lease, because the result of its renewal does not name those of a
 // standby. It returns their TTL, or 0 if there are none.
-func (cs *campaignSet) extendLease(id lease.ID, now time.Duration) (ttl time.Duration) {
+func (cs *campaignSet) extendLease(id lease.ID, seenAt time.Duration) (ttl time.Duration) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	for _, c := range cs.byLease[id] {
 		ttl = cs.campaigns[c].ttl
-		cs.campaigns[c] = campaignActivity{now, ttl}
+		cs.campaigns[c] = campaignActivity{seenAt, ttl}
 	}
 	return ttl
 }

@@ -112,15 +112,23 @@ func TestLocalElections_Outage_KeepsCandidatesThatRetry(t *testing.T) {
 	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
 		old := acquireCmd(lease.KindElection, "old", "a")
 		mustApply(t, s, old)
+		rejected := old
+		rejected.Name = "rejected" // the lease belongs to another election
+		_, _ = s.Do(t.Context(), rejected)
+		wantLocalElections(t, s, false, "old")
+
 		g.down.Store(true)
-		for range 10 {
-			for _, c := range []lease.Command{{Op: lease.OpRenewLease, Lease: old.Lease}, acquireCmd(lease.KindElection, "new", "b")} {
-				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-				_, _ = s.Do(ctx, c)
-				cancel()
-			}
-			time.Sleep(time.Second)
+		send := func(c lease.Command, timeout time.Duration) {
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
+			defer cancel()
+			_, _ = s.Do(ctx, c)
+		}
+		go send(lease.Command{Op: lease.OpRenewLease, Lease: old.Lease}, 2*old.TTL)
+		for range 25 {
+			send(acquireCmd(lease.KindElection, "new", "b"), time.Second)
 			wantLocalElections(t, s, false, "new", "old")
 		}
+		time.Sleep(old.TTL)
+		wantLocalElections(t, s, false)
 	})
 }

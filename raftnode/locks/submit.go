@@ -66,7 +66,7 @@ func (sub *commandSubmission) setCommandID(id commandID) {
 
 // submit retries a command until it has a result or ctx is done. It also returns the deduplication ID of the last
 // attempt, or the zero ID if the command is known not to have been applied.
-func (s *Service) submit(ctx context.Context, sub commandSubmission) (TimedResult, commandID, error) {
+func (s *Service) submit(ctx context.Context, sub commandSubmission) (result TimedResult, _ commandID, err error) {
 	c := &sub.command
 	var id commandID
 	created := false
@@ -75,7 +75,8 @@ func (s *Service) submit(ctx context.Context, sub commandSubmission) (TimedResul
 	if sub.firstAttempt != nil {
 		sent = sub.firstAttempt.sentAt
 	}
-	s.campaigns.recordAttempt(c, sent)
+	s.campaigns.beginRequest(c, sent)
+	defer func() { s.campaigns.endRequest(c, &result, err, s.cfg.BootTime()) }()
 	defer s.invalidateElectionCacheFor(c, sent)()
 	r := retrier{
 		service:             s,
@@ -119,7 +120,6 @@ func (s *Service) submit(ctx context.Context, sub commandSubmission) (TimedResul
 		out.createdBeforeResend = created
 		out.NewGrants = newGrants
 		s.updateElectionCache(ctx, c, &out)
-		s.campaigns.recordResult(c, &out)
 		return out, id, nil
 	}
 }
