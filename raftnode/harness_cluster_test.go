@@ -24,6 +24,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/sidelock/sidelock/internal/store"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 	"github.com/sidelock/sidelock/raftnode/locks"
@@ -140,6 +141,9 @@ func runClusterIn(t *testing.T, root string, size int, f func(*testCluster), opt
 // dataRoot returns a parent directory for data directories. It prefers a memory-backed file system, because fsync on
 // a disk would dominate the test's run time.
 func dataRoot(t *testing.T) string {
+	if free, _, err := store.DiskSpace("/dev/shm"); err != nil || free < 1<<30 { // a container has 64 MiB by default
+		return t.TempDir()
+	}
 	root, err := os.MkdirTemp("/dev/shm", "sidelock-")
 	if err != nil {
 		return t.TempDir()

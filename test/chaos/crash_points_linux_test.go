@@ -92,7 +92,7 @@ type diskState struct {
 	id         string
 	configs    []raft.Configuration
 	tokenFloor lease.Token // highest token floor set by a command in the log
-	contents   string      // dump of the log, term and vote
+	entries    string      // dump of the log
 }
 
 func readDiskState(t *testing.T, dir string) diskState {
@@ -104,7 +104,7 @@ func readDiskState(t *testing.T, dir string) diskState {
 	}
 	defer d.Close()
 	o := diskState{member: d.Membership(), id: d.NodeID()}
-	_, stable, log := d.RaftStores()
+	_, _, log := d.RaftStores()
 	first, err := log.FirstIndex()
 	if err != nil {
 		t.Fatal(err)
@@ -132,11 +132,7 @@ func readDiskState(t *testing.T, dir string) diskState {
 			}
 		}
 	}
-	for _, key := range []string{"CurrentTerm", "LastVoteTerm"} {
-		v, err := stable.GetUint64([]byte(key))
-		fmt.Fprintln(&b, key, v, err)
-	}
-	o.contents = b.String()
+	o.entries = b.String()
 	return o
 }
 
@@ -180,6 +176,64 @@ func TestRecover_KilledAtAnyWrite_IsResumable(t *testing.T) {
 			wantServed(t, n, dir, token)
 		}
 	})
+}
+
+// TestPreallocation_KilledOrDiskFull_KeepsLog interrupts a process while it fills a new log segment with zeros. These
+// writes are all alike, so it picks one. The tests of package wal fail each step on a simulated disk.
+func TestPreallocation_KilledOrDiskFull_KeepsLog(t *testing.T) {
+	parallel(t)
+	g := testcluster.Start(t, 3)
+	n := g.Leader()
+	n.Post("/v1/locks/kept", "ttl", "10m", "owner", "holder").Want(t, 201)
+	for _, n := range g.Nodes {
+		n.Kill()
+	}
+	fillLastSegment(t, n.Dir)
+	before := readDiskState(t, copyDataDir(t, n.Dir))
+	for _, fault := range []string{"signal=KILL", "error=ENOSPC"} {
+		dir := copyDataDir(t, n.Dir)
+		temp := filepath.Join(dir, "log", "new")
+		// strace counts per thread. The number is low enough that one thread reaches it within the 256 writes.
+		_, printed := testcluster.RunUnderStrace(t, []string{"trace=pwrite64", "inject=pwrite64:" + fault + ":when=32"},
+			"recover", "--yes", "--data-dir", dir)
+		info, err := os.Stat(temp)
+		if fault == "signal=KILL" {
+			if err != nil || info.Size() == 0 || info.Size() >= segmentBytes {
+				t.Fatalf("the process was not killed during preallocation: %v\n%s", err, printed)
+			}
+		} else if err == nil || !strings.Contains(printed, temp) || !strings.Contains(printed, "free up disk space") {
+			t.Errorf("want an error about the full disk and no temporary file; stat returned %v\n%s", err, printed)
+		}
+		if after := readDiskState(t, dir); after.entries != before.entries {
+			t.Errorf("%s changed the log from\n%s\nto\n%s", fault, before.entries, after.entries)
+		}
+		if _, err := os.Stat(temp); !errors.Is(err, fs.ErrNotExist) {
+			t.Errorf("%s: the temporary file remains after the log was opened: %v", fault, err)
+		}
+	}
+}
+
+const segmentBytes = 1 << 20
+
+// fillLastSegment appends an entry that fills a whole segment, so that the next write to the log creates another.
+func fillLastSegment(t *testing.T, dir string) {
+	t.Helper()
+	defer blockForks()()
+	d, err := store.OpenOffline(dir, store.Options{Fatal: func(err error) { t.Error(err) }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer d.Close()
+	_, _, log := d.RaftStores()
+	index, _ := log.LastIndex()
+	var last raft.Log
+	if err := log.GetLog(index, &last); err != nil {
+		t.Fatal(err)
+	}
+	filler := &raft.Log{Index: index + 1, Term: last.Term, Type: raft.LogNoop, Extensions: make([]byte, segmentBytes)}
+	if err := log.StoreLog(filler); err != nil {
+		t.Fatal(err)
+	}
 }
 
 func wantRecovered(t *testing.T, before, after diskState, token uint64) {

@@ -12,7 +12,7 @@
 // so that Open can distinguish the two cases:
 //   - Each batch header has a checksum, an ID of the log's owner, and a sequence number that increases by one.
 //   - The header records how many sectors of the batch were all zero when written, so additional ones stand out.
-//   - A new segment is extended to its full size and given a first batch before it is renamed into place.
+//   - A new segment is filled with zeros and given a first batch before it is renamed into place.
 //   - The last batch of a full segment is a marker that announces the next segment.
 //
 // Open cannot detect that whole batches at the end of the last segment were lost, if they now read as zero. To

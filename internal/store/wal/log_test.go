@@ -182,6 +182,80 @@ func TestOpen_AfterCrash_HasEveryStoredBatch(t *testing.T) {
 	}
 }
 
+// entryOfPages returns an entry that needs a new segment of more than n pages.
+func entryOfPages(index uint64, n int) *raft.Log {
+	return &raft.Log{Index: index, Term: 9, Data: bytes.Repeat([]byte{1}, n*pageBytes)}
+}
+
+// reopenAndAppend checks that the log opens with the given content and no temporary file, and then accepts next.
+func reopenAndAppend(t *testing.T, d *simDisk, want model, next *raft.Log) {
+	t.Helper()
+	l, err := open(d, testOwner, smallSegmentBytes)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, err := readModel(l); err != nil || !want.matches(got) {
+		t.Fatalf("got %v, %v; want %v", got, err, want)
+	}
+	if d.files[tempSegmentName] != nil {
+		t.Fatal("Open kept the temporary file")
+	}
+	d.capacity = 0
+	if err := l.StoreLog(next); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestOpen_CrashDuringPreallocation_KeepsEntries(t *testing.T) {
+	t.Parallel()
+	const pages = 4
+	const ops = pages + 6 // also the creation, a partial page, the first batch, the rename and two syncs
+	for _, seed := range testenv.Seeds(t, 5) {
+		for _, kind := range []crashKind{powerCut, processKilled, diskFailed} {
+			for op := 1; op <= ops; op++ {
+				d, l := newLogWithEntries(t, 3)
+				want, _ := readModel(l)
+				d.rng, d.crashKind, d.failAt = rand.New(rand.NewPCG(seed, uint64(op))), kind, d.ops+op
+				next := entryOfPages(4, pages)
+				if err := l.StoreLog(next); !errors.Is(err, errCrash) {
+					t.Fatalf("crash %d at operation %d: %v", kind, op, err)
+				}
+				reopenAndAppend(t, d.restart(), want, next)
+			}
+		}
+	}
+}
+
+func TestStoreLogs_DiskFullDuringPreallocation_KeepsEntriesAndFreesSpace(t *testing.T) {
+	t.Parallel()
+	const pages = 4
+	for free := range pages + 1 {
+		d, l := newLogWithEntries(t, 3)
+		want, _ := readModel(l)
+		used := d.usedBytes()
+		d.capacity = used + free*pageBytes
+		next := entryOfPages(4, pages)
+		if err := l.StoreLog(next); !errors.Is(err, errDiskFull) || d.usedBytes() != used {
+			t.Fatalf("%d free pages: the log grew by %d bytes, with error %v", free, d.usedBytes()-used, err)
+		}
+		reopenAndAppend(t, d, want, next)
+	}
+}
+
+func TestCreate_NewSegment_IsNotSparse(t *testing.T) {
+	t.Parallel()
+	d := newSimDisk(nil)
+	if err := Create(d, testOwner); err != nil {
+		t.Fatal(err)
+	}
+	f := d.files[segmentName(1)]
+	if len(f.durable) != segmentBytes || f.writtenBytes != segmentBytes+markerBatchBytes ||
+		f.writes != segmentBytes/pageBytes+1 || d.syncs != 1 {
+		t.Errorf("a segment of %d bytes got %d bytes in %d writes and %d syncs; want each page, a marker and one sync",
+			len(f.durable), f.writtenBytes, f.writes, d.syncs)
+	}
+}
+
 // newFilledLog returns a closed log of several segments and its content. The seed is fixed, because this is a fixture
 // whose size and layout the tests rely on.
 func newFilledLog(t *testing.T) (*simDisk, model) {
