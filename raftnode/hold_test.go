@@ -122,6 +122,10 @@ func TestHold_Partition_IsLostBeforeNextGrant(t *testing.T) {
 						granted = time.Now()
 					default:
 					}
+					if lost.IsZero() && now.ValidFor < 2*time.Millisecond || lost.IsZero() != deposed.IsZero() {
+						tc.sleep(5 * time.Microsecond) // the worst drift leaves only 20 µs of the safety margin
+						continue
+					}
 					tc.sleep(time.Millisecond)
 				}
 				if !lost.Before(granted) || !deposed.Before(led) {

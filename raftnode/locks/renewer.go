@@ -25,6 +25,9 @@ const (
 	// maxRenewalsInFlight applies to each API key. With one batch at a time, commits that take a second would cost a key with
 	// thousands of holds its locks. Without a limit, its batches would delay other keys on the forwarding connection.
 	maxRenewalsInFlight = 4 * lease.MaxRenewalsPerCommand
+
+	// maxAlignedLeases limits the burst when all sidecars renew at the same moment; see alignedInterval.
+	maxAlignedLeases = 4
 )
 
 // errResultCountMismatch reports a response to a batch of renewals that has the wrong number of results.
@@ -36,7 +39,8 @@ var errResultCountMismatch = errors.New("the Raft leader's response does not hav
 // All other leases must be renewed by their clients. If the sidecar renewed those too, a candidate that had
 // crashed would remain leader forever.
 type renewer struct {
-	service *Service
+	service   *Service
+	wallClock func() time.Time // only aligns renewals, and never enters a deadline
 
 	mu     sync.Mutex
 	groups map[string]*renewalGroup // by the name of the API key
@@ -180,13 +184,14 @@ func (r *renewer) remove(l *trackedLease) {
 // run renews a group's leases until none are left or the node closes.
 func (r *renewer) run(g *renewalGroup) {
 	ctx := budget.WithCaller(r.service.ctx, budget.RenewerOf(g.key))
-	ticker := time.NewTicker(renewCheckInterval)
-	defer ticker.Stop()
+	check := time.NewTimer(untilNextMultiple(r.wallClock(), renewCheckInterval))
+	defer check.Stop()
 	for !r.removeIfEmpty(g) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-ticker.C:
+		case <-check.C:
+			check.Reset(untilNextMultiple(r.wallClock(), renewCheckInterval))
 		case <-g.wake:
 		}
 		due, unwatched := r.takeDueLeases(g, time.Now())
@@ -201,6 +206,22 @@ func (r *renewer) run(g *renewalGroup) {
 			wg.Wait()
 		}
 	}
+}
+
+// untilNextMultiple returns the time until the wall clock shows a multiple of period. It is positive and at most period.
+func untilNextMultiple(wall time.Time, period time.Duration) time.Duration {
+	return period - wall.Sub(wall.Truncate(period))
+}
+
+// alignedInterval shortens a renewal interval so that all sidecars renew at the same check, and share a log entry. The
+// result never exceeds interval, so a wrong wall clock can only bring a renewal forward.
+func alignedInterval(wall time.Time, interval time.Duration) time.Duration {
+	const offset = renewCheckInterval / 2 // halfway between two checks, so that jitter cannot change which one renews
+	period := (interval - offset).Truncate(renewCheckInterval)
+	if period <= 0 {
+		return interval
+	}
+	return untilNextMultiple(wall, period) + offset
 }
 
 // removeIfEmpty removes a group that has no leases, and reports whether it did.
@@ -223,6 +244,9 @@ func (r *renewer) takeDueLeases(g *renewalGroup, now time.Time) (due, unwatched 
 		if l.nextRenewalAt.Before(now.Add(renewCheckInterval)) {
 			due = append(due, l)
 			l.nextRenewalAt = now.Add(l.interval)
+			if len(g.leases) <= maxAlignedLeases {
+				l.nextRenewalAt = now.Add(alignedInterval(r.wallClock(), l.interval))
+			}
 		}
 		if !l.startWatchAt.IsZero() && !now.Before(l.startWatchAt) {
 			unwatched = append(unwatched, l)

@@ -1,6 +1,7 @@
 package locks
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"sync"
@@ -94,4 +95,75 @@ func TestRenewer_SeveralBatchesAndSlowCommits_KeepsAllHolds(t *testing.T) {
 			}
 		}
 	})
+}
+
+// recordRenewals returns a function that lists the times of all batches of renewals so far.
+func recordRenewals(g *fakeCluster) func() []time.Time {
+	var mu sync.Mutex
+	var times []time.Time
+	g.beforeResponse = func(c *lease.Command) {
+		mu.Lock()
+		defer mu.Unlock()
+		if c.Op == lease.OpKeepAlive {
+			times = append(times, time.Now())
+		}
+	}
+	return func() []time.Time {
+		mu.Lock()
+		defer mu.Unlock()
+		return slices.Clone(times)
+	}
+}
+
+func TestRenewer_IdleSidecars_RenewAtTheSameInstants(t *testing.T) {
+	withService(t, func(t *testing.T, g *fakeCluster, _ *Service) {
+		renewals := recordRenewals(g)
+		var running sync.WaitGroup
+		defer running.Wait()
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		const sidecars = 30
+		for i := range sidecars {
+			name := fmt.Sprint("n", i)
+			if _, _, err := startService(ctx, g, name, &running).Hold(ctx, acquireCmd(lease.KindElection, "e", name), time.Hour); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(107 * time.Millisecond)
+		}
+		time.Sleep(10 * time.Second)
+		warmup := len(renewals())
+		time.Sleep(time.Minute)
+		all := renewals()[warmup:]
+		if instants := len(slices.CompactFunc(all, time.Time.Equal)); instants != 20 || len(all) != 20*sidecars {
+			t.Errorf("got %d renewals at %d instants, want %d at 20", len(all), instants, 20*sidecars)
+		}
+	})
+}
+
+func TestRenewer_WallClockJumps_NeverDelaysRenewal(t *testing.T) {
+	for _, jump := range []time.Duration{-time.Hour - 77*time.Millisecond, -113 * time.Millisecond, 151 * time.Millisecond, 1000 * time.Hour} {
+		for _, ttl := range []time.Duration{time.Second, 3 * time.Second, 15 * time.Second} {
+			withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
+				start, renewals := time.Now(), recordRenewals(g)
+				s.renewer.wallClock = func() time.Time { return time.Now().Add(time.Since(start) / (7 * time.Second) * jump) }
+				c := acquireCmd(lease.KindLock, "a", "holder")
+				c.TTL = ttl
+				h, _, err := s.Hold(t.Context(), c, 0)
+				if err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(2 * time.Minute)
+				if state := h.State(); state.LostReason != "" || state.ValidFor > ttl {
+					t.Errorf("jumps of %s, TTL %s: got %+v", jump, ttl, state)
+				}
+				previous := start
+				for _, at := range append(renewals(), time.Now()) {
+					if at.Sub(previous) > ttl/3 {
+						t.Fatalf("jumps of %s, TTL %s: no renewal for %s", jump, ttl, at.Sub(previous))
+					}
+					previous = at
+				}
+			})
+		}
+	}
 }
