@@ -19,7 +19,6 @@
 //   - renew: renew leases that were created in advance
 //   - read: linearizable GET of held locks
 //   - leader: GetElection of the Go client, with one election per caller
-//   - leader-same: the same with one election for all callers
 //   - handover: all clients contend for one lock
 //   - lock-handover: the same with Lock and Release of the Go client
 //   - idle: CPU time per second and memory of an idle cluster

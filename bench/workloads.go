@@ -40,7 +40,6 @@ var workloads = map[string]*workload{
 	"lock":          {prepare: prepareGoClient, step: tryLock},
 	"lock-handover": {prepare: prepareGoClient, step: lockContended},
 	"leader":        {prepare: campaign, step: getOwnElection},
-	"leader-same":   {prepare: campaign, step: getFirstElection},
 }
 
 var errOverloaded = errors.New("429 Too Many Requests")
@@ -100,13 +99,9 @@ func campaign(c *client, o options, clients int) error {
 	return prepareGoClient(c, o, clients)
 }
 
-func getOwnElection(c *client) (time.Duration, error) { return getElection(c, c.number) }
-
-func getFirstElection(c *client) (time.Duration, error) { return getElection(c, 0) }
-
-// getElection asks the Go client who leads the election of the client with the given number, and checks the result.
-func getElection(c *client, number int) (time.Duration, error) {
-	name := c.electionPrefix + strconv.Itoa(number)
+// getOwnElection asks the Go client who leads the caller's election, and checks the result.
+func getOwnElection(c *client) (time.Duration, error) {
+	name := c.electionPrefix + strconv.Itoa(c.number)
 	start := time.Now()
 	e, err := c.sharedConns.goClient.GetElection(context.Background(), name)
 	if err == nil && e.Value != name {

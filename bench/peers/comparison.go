@@ -62,7 +62,6 @@ func (s *suite) writeRenewalComparison(ctx context.Context) error {
 func (s *suite) writeReadComparison(ctx context.Context) error {
 	return s.writeComparison(ctx, "reads", []comparison{
 		{"Read, 64 clients", scenario{clients: 64}, []contender{viaGoClient("leader"), viaNetHTTP("read"), viaEtcd("read")}},
-		{"Read one election, 64 clients", scenario{clients: 64}, []contender{viaGoClient("leader-same"), viaEtcd("read-same")}},
 		{"Read, one client per node", scenario{clients: nodes}, []contender{viaGoClient("leader"), viaEtcd("read")}},
 	})
 }

@@ -29,7 +29,6 @@
 //   - fresh: grant a new lease, put if absent, then revoke
 //   - renew: unary keepalives for 10,000 leases
 //   - read: linearizable gets
-//   - read-same: the same with one key for all clients
 //   - handover: all clients contend for one etcd mutex
 //   - idle: no load
 //   - hold: hold 100,000 locks and measure their memory

@@ -22,21 +22,22 @@ const (
 	basePort = 23790
 )
 
-// cluster is a running etcd cluster with default settings.
+// cluster is a running etcd cluster.
 type cluster struct {
 	binary     string
 	dir        string
+	flags      []string
 	members    []*exec.Cmd
 	advertised [nodes]string // addresses at which the members reach each other
 }
 
 // startEtcd starts three members on loopback, with a round-trip time of rtt between them.
-func startEtcd(ctx context.Context, binary string, rtt time.Duration) (*cluster, error) {
+func startEtcd(ctx context.Context, binary string, rtt time.Duration, flags []string) (*cluster, error) {
 	dir, err := os.MkdirTemp("", "etcd-bench-")
 	if err != nil {
 		return nil, err
 	}
-	c := &cluster{binary: binary, dir: dir, members: make([]*exec.Cmd, nodes)}
+	c := &cluster{binary: binary, dir: dir, flags: flags, members: make([]*exec.Cmd, nodes)}
 	for i := range nodes {
 		if c.advertised[i], err = startDelayRelay(ctx, peerAddr(i), rtt); err != nil {
 			c.stop()
@@ -62,6 +63,7 @@ func (c *cluster) startMember(i int) error {
 	cmd := exec.Command(c.binary, "--name", fmt.Sprintf("e%d", i), "--data-dir", filepath.Join(c.dir, strconv.Itoa(i)),
 		"--listen-client-urls", api, "--advertise-client-urls", api, "--listen-peer-urls", "http://"+peerAddr(i),
 		"--initial-advertise-peer-urls", "http://"+c.advertised[i], "--initial-cluster", strings.Join(members, ","), "--log-level", "panic")
+	cmd.Args = append(cmd.Args, c.flags...)
 	if err := cmd.Start(); err != nil {
 		return err
 	}

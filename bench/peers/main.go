@@ -20,7 +20,7 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	work := flag.String("work", "acquire",
-		"etcd workload: acquire, fresh, renew, read, read-same, handover, idle, hold, keep, keep-shared, kill or freeze")
+		"etcd workload: acquire, fresh, renew, read, handover, idle, hold, keep, keep-shared, kill or freeze")
 	clients := flag.Int("clients", 64, "number of clients for -work")
 	s := &suite{}
 	flag.DurationVar(&s.runDuration, "for", 10*time.Second, "duration of each run")
@@ -118,6 +118,8 @@ type scenario struct {
 	rate    int           // operations per second; 0 means closed loop
 	via     string        // "leader" or "follower"; empty means all nodes
 	rtt     time.Duration // between the nodes
+
+	etcdFlags []string // in addition to the defaults
 }
 
 // warmupFor returns the length of the warmup before a run of the given length.

@@ -55,11 +55,15 @@ func (s *suite) measureFailovers(ctx context.Context, faults ...string) (*table,
 			}
 			t.addRow(faultTitles[fault], via.title, formatWithUnit(m.Median, "ms"), formatWithUnit(m.Worst, "ms"))
 		}
-		m, err := s.measureEtcd(ctx, fault, scenario{})
-		if err != nil {
-			return nil, err
+		for _, timeoutMillis := range []int{1000, 500} { // the defaults of etcd and of sidelock
+			flags := []string{"--election-timeout", strconv.Itoa(timeoutMillis), "--heartbeat-interval", strconv.Itoa(timeoutMillis / 10)}
+			m, err := s.measureEtcd(ctx, fault, scenario{etcdFlags: flags})
+			if err != nil {
+				return nil, err
+			}
+			t.addRow(faultTitles[fault], fmt.Sprintf("etcd member, %d ms timeout", timeoutMillis),
+				formatWithUnit(m.Median, "ms"), formatWithUnit(m.Worst, "ms"))
 		}
-		t.addRow(faultTitles[fault], "etcd member", formatWithUnit(m.Median, "ms"), formatWithUnit(m.Worst, "ms"))
 	}
 	return t, nil
 }

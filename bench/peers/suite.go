@@ -89,7 +89,7 @@ func (s *suite) measureSidelock(ctx context.Context, work string, clients int, e
 func (s *suite) measureEtcd(ctx context.Context, work string, sc scenario) (measurement, error) {
 	ctx, stopRelays := context.WithCancel(ctx)
 	defer stopRelays()
-	c, err := startEtcd(ctx, filepath.Join(s.binDir, "etcd"), sc.rtt)
+	c, err := startEtcd(ctx, filepath.Join(s.binDir, "etcd"), sc.rtt, sc.etcdFlags)
 	if err != nil {
 		return measurement{}, err
 	}

@@ -31,12 +31,11 @@ type workload struct {
 }
 
 var workloads = map[string]workload{
-	"acquire":   {grantLease, acquire},
-	"fresh":     {nil, acquireWithNewLease},
-	"renew":     {grantManyLeases, renew},
-	"read":      {put, readOwnKey},
-	"read-same": {put, readFirstKey},
-	"handover":  {createMutex, lockAndUnlock},
+	"acquire":  {grantLease, acquire},
+	"fresh":    {nil, acquireWithNewLease},
+	"renew":    {grantManyLeases, renew},
+	"read":     {put, readOwnKey},
+	"handover": {createMutex, lockAndUnlock},
 }
 
 func grantLease(ctx context.Context, c *client) error {
@@ -58,9 +57,7 @@ func acquire(ctx context.Context, c *client) (time.Duration, error) {
 	return took, err
 }
 
-func (c *client) key() string { return c.keyOf(c.number) }
-
-func (c *client) keyOf(number int) string { return fmt.Sprintf("own-%d-%d", c.clientCount, number) }
+func (c *client) key() string { return fmt.Sprintf("own-%d-%d", c.clientCount, c.number) }
 
 // putIfAbsent creates key, or returns an error if it already exists.
 func putIfAbsent(ctx context.Context, c *clientv3.Client, key string, lease clientv3.LeaseID) error {
@@ -109,13 +106,8 @@ func put(ctx context.Context, c *client) error {
 	return err
 }
 
-func readOwnKey(ctx context.Context, c *client) (time.Duration, error) { return read(ctx, c, c.key()) }
-
-func readFirstKey(ctx context.Context, c *client) (time.Duration, error) {
-	return read(ctx, c, c.keyOf(0))
-}
-
-func read(ctx context.Context, c *client, key string) (time.Duration, error) {
+func readOwnKey(ctx context.Context, c *client) (time.Duration, error) {
+	key := c.key()
 	start := time.Now()
 	r, err := c.Get(ctx, key)
 	if err == nil && len(r.Kvs) == 0 {
