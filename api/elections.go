@@ -15,13 +15,13 @@ type Candidacy struct {
 	Position int          `json:"position"` // 1-based queue position; zero for the leader
 }
 
-// Election is the state of an election. In a list of elections (schema ElectionSummary), StandbyCount is set instead
-// of Standbys. For a single election, it is set only if Standbys is too long to be returned in full.
+// Election is the state of an election. StandbyCount counts all standbys, whereas Standbys may list only the first
+// ones. In a list of elections (schema ElectionSummary), Standbys is nil.
 type Election struct {
 	Name         string    `json:"name"`
 	Leader       *Leader   `json:"leader"`
 	Standbys     []Standby `json:"standbys,omitzero"`
-	StandbyCount *int      `json:"standby_count,omitzero"`
+	StandbyCount int       `json:"standby_count"`
 	Index        uint64    `json:"index"`
 
 	Staleness time.Duration `json:"-"` // see [Lock]

@@ -134,10 +134,7 @@ func holderFromAPI(h api.Holder) Holder {
 }
 
 func electionStateFromAPI(e *api.Election) *ElectionState {
-	s := &ElectionState{Name: e.Name, Standbys: len(e.Standbys)}
-	if e.StandbyCount != nil { // Standbys is truncated
-		s.Standbys = *e.StandbyCount
-	}
+	s := &ElectionState{Name: e.Name, Standbys: e.StandbyCount}
 	if l := e.Leader; l != nil {
 		s.Value = l.Value
 		s.Leader = &Holder{

@@ -101,7 +101,7 @@ func setStaleness(result any, resp *http.Response) {
 // the response did not come from a sidecar.
 func isEmptyAPIResponse(result any) bool {
 	if e, ok := result.(*api.Election); ok { // an election without candidates has an empty list
-		return e.Leader == nil && e.Standbys == nil && e.StandbyCount == nil
+		return e.Leader == nil && e.Standbys == nil && e.StandbyCount == 0
 	}
 	v := reflect.Indirect(reflect.ValueOf(result))
 	return v.IsZero() && v.Type().PkgPath() == reflect.TypeFor[api.Problem]().PkgPath()

@@ -117,6 +117,9 @@ func newStateNode(values int, onResult func(context.Context, *lease.QueryResult)
 	}
 	n := stateNode{newFakeNode()}
 	n.query = func(ctx context.Context, q lease.Query, _ locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
+		if q.Name == "team-a.e" {
+			q.PageSize = lease.MaxReturnedClaims // makes every read of it large
+		}
 		result := state.Query(q)
 		onResult(ctx, &result)
 		return result, locks.ReadInfo{Index: result.Index}, ctx.Err()

@@ -129,12 +129,12 @@ func TestRequestDeadline_IsTimeoutPlusWait(t *testing.T) {
 
 func TestRequests_MapToQueries(t *testing.T) {
 	for target, want := range map[string]lease.Query{
-		"/v1/locks/a":                 {Type: lease.QueryResource, Kind: lease.KindLock, Name: "a"},
+		"/v1/locks/a":                 {Type: lease.QueryResource, PageSize: 5, Kind: lease.KindLock, Name: "a"},
 		"/v1/locks/a/holders/7":       {Type: lease.QueryResource, Kind: lease.KindLock, Name: "a", Token: 7},
 		"/v1/locks":                   {Type: lease.QueryList, Kind: lease.KindLock, PageSize: lease.DefaultListLimit, OnlyInUse: true},
 		"/v1/locks?all=1":             {Type: lease.QueryList, Kind: lease.KindLock, PageSize: lease.DefaultListLimit},
 		"/v1/values?prefix=a":         {Type: lease.QueryList, Kind: lease.KindLock, PageSize: lease.DefaultListLimit, Prefix: "a", WithLockValues: true},
-		"/v1/elections/a":             {Type: lease.QueryResource, Kind: lease.KindElection, Name: "a"},
+		"/v1/elections/a":             {Type: lease.QueryResource, PageSize: 5, Kind: lease.KindElection, Name: "a"},
 		"/v1/leases/" + clientLeaseID: {Type: lease.QueryLease, Lease: clientLeaseID},
 		"/v1/elections?page_size=2":   {Type: lease.QueryList, Kind: lease.KindElection, PageSize: 2, OnlyInUse: true},
 		"/v1/locks?prefix=app.&after=app.b&page_size=1000": {Type: lease.QueryList, Kind: lease.KindLock, Prefix: "app.", StartAfter: "app.b", PageSize: 1000, OnlyInUse: true},

@@ -171,7 +171,7 @@ func TestQuery_TokenAmongManyHolders_ReadsFewClaims(t *testing.T) {
 		}
 		return *count
 	}
-	if without, with := cost(0), cost(firstToken+holders); with > without*(holders+most)/holders {
+	if without, with := cost(0), cost(firstToken+holders); with > without*most/holders {
 		t.Errorf("%d bytes with a token, %d without", with, without)
 	}
 }

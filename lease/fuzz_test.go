@@ -115,7 +115,7 @@ func exercise(t *testing.T, s *State) {
 		step(time.Second, c)
 	}
 	for _, k := range allNames {
-		s.Query(Query{Type: QueryResource, Kind: k.kind, Name: k.name})
+		s.Query(Query{Type: QueryResource, PageSize: 1000, Kind: k.kind, Name: k.name})
 	}
 	s.Query(Query{Type: QueryList, Kind: KindLock, PageSize: MaxListLimit})
 	step(20 * time.Second)

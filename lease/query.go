@@ -31,7 +31,7 @@ type Query struct {
 	Token          Token
 	Prefix         string // QueryList, QueryLeaseList
 	StartAfter     string // QueryList: only names greater than this one; QueryLeaseList: a NextPageCursor
-	PageSize       int    // QueryList, QueryLeaseList: 1 to MaxListLimit
+	PageSize       int    // QueryList, QueryLeaseList: 1 to MaxListLimit; QueryResource: the waiters to list
 	OnlyInUse      bool   // QueryList: omit idle resources that are retained for their history
 	OnlyWithRounds bool   // QueryList: only locks with rounds
 	// WithLockValues includes the data of lock values in the result. In a QueryList, it also omits the locks that have
@@ -326,18 +326,17 @@ func (s *stateReader) queryResource(q Query, out *QueryResult) {
 	}
 	k := resourceKey{q.Kind, q.Name}
 	res := s.resource(k)
-	info := s.resourceInfo(k, &res, MaxReturnedClaims, &q)
-	info.Queue = s.describeClaims(s.waiters.forResource(k), MaxReturnedClaims, q.MaxBytes)
+	info := s.resourceInfo(k, &res, 0, &q)
+	info.Queue = s.describeClaims(s.waiters.forResource(k), min(max(q.PageSize, 0), MaxReturnedClaims), q.MaxBytes)
 	out.Resource = &info
-	if q.Token == 0 {
-		return
-	}
-	cl := s.holderByToken(k, q.Token)
-	if cl.id == 0 || cl.endReason != NotEnded {
+	if q.Token != 0 {
+		if cl := s.holderByToken(k, q.Token); cl.id != 0 && cl.endReason == NotEnded {
+			info.Holders = []Holder{s.describeClaim(&cl)}
+			return
+		}
 		out.Code = StaleToken
-		return
 	}
-	info.Holders = []Holder{s.describeClaim(&cl)}
+	info.Holders = s.describeClaims(s.holdersOf(k, &res), MaxReturnedClaims, q.MaxBytes)
 }
 
 func (s *stateReader) queryLease(q Query, out *QueryResult) {

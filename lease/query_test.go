@@ -19,7 +19,7 @@ func TestQueryResource_ReturnsHoldersAndQueue(t *testing.T) {
 	r.do(acquire("db", "c", wait))
 	r.advance(time.Second)
 	r.do(renew("db", "a"))
-	got := r.s.Query(Query{Type: QueryResource, Kind: KindLock, Name: "db", Token: grant.Token})
+	got := r.s.Query(Query{Type: QueryResource, PageSize: 1000, Kind: KindLock, Name: "db", Token: grant.Token})
 	in := got.Resource
 	if got.Code != OK || len(in.Holders) != 1 || in.HolderLimit != 2 || in.HolderCount != 2 || in.QueueLength != 1 || in.Index != 5 {
 		t.Fatalf("%+v", in)
@@ -152,7 +152,7 @@ func TestQueryResource_LargeMetadata_BoundsResultSize(t *testing.T) {
 		c.Kind = KindElection
 		r.do(c)
 	}
-	in := r.s.Query(Query{Type: QueryResource, Kind: KindElection, Name: "boss"}).Resource
+	in := r.s.Query(Query{Type: QueryResource, PageSize: 1000, Kind: KindElection, Name: "boss"}).Resource
 	size := in.Size()
 	if in.QueueLength != candidates-1 || len(in.Queue) == 0 || size > 2*(MaxReturnedClaimBytes+2*MaxMetadataBytes) {
 		t.Errorf("%d of %d waiters are shown, with %d bytes", len(in.Queue), in.QueueLength, size)

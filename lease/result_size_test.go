@@ -138,7 +138,7 @@ func TestQuery_MaxBytes_DoesNotDecodeFurtherClaims(t *testing.T) {
 		for i := range 2 * holders { // half of them wait
 			r.want(r.do(acquire("slots", fmt.Sprint(i), limit(holders), wait, metadata(pairs...))), OK)
 		}
-		q := Query{Type: QueryResource, Kind: KindLock, Name: "slots", MaxBytes: 2 << 10}
+		q := Query{Type: QueryResource, Kind: KindLock, Name: "slots", PageSize: MaxReturnedClaims, MaxBytes: 2 << 10}
 		return testing.AllocsPerRun(10, func() { r.s.Query(q) })
 	}
 	if few, many := countAllocs(2), countAllocs(40); many > 2*few {

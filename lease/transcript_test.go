@@ -314,7 +314,7 @@ func (s *scriptRunner) appendEvents(list []string) []string {
 
 func (s *scriptRunner) show(kind, name string) ([]string, error) {
 	space := map[string]ResourceKind{"lock": KindLock, "election": KindElection}[kind]
-	a := s.s.Query(Query{Type: QueryResource, Kind: space, Name: name})
+	a := s.s.Query(Query{Type: QueryResource, PageSize: 1000, Kind: space, Name: name})
 	if a.Code != OK {
 		return nil, fmt.Errorf("%s", a.Code)
 	}

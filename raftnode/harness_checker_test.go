@@ -186,7 +186,8 @@ func (c *testClient) query(name string, local bool) {
 	if n == nil {
 		return
 	}
-	r := &clientRead{host: h.name, local: local, query: lease.Query{Type: lease.QueryResource, Kind: lease.KindLock, Name: name},
+	r := &clientRead{host: h.name, local: local, query: lease.Query{Type: lease.QueryResource, PageSize: 1000,
+		Kind: lease.KindLock, Name: name},
 		sentAt: time.Now()}
 	how := locks.Linearizable
 	if local {
@@ -885,7 +886,8 @@ func (c *testClient) transferLeadership() {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	state, _, err := n.Query(ctx, lease.Query{Type: lease.QueryResource, Kind: lease.KindElection, Name: "election"}, locks.Local)
+	state, _, err := n.Query(ctx, lease.Query{Type: lease.QueryResource, PageSize: 1000,
+		Kind: lease.KindElection, Name: "election"}, locks.Local)
 	if err != nil || state.Resource == nil || len(state.Resource.Holders) == 0 || len(state.Resource.Queue) == 0 || c.rng.IntN(2) == 0 {
 		return
 	}

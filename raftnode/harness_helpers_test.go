@@ -91,7 +91,8 @@ func (tc *testCluster) mustRenew(h *testHost, name, who string) {
 // lockInfo queries the Raft leader for the state of a lock.
 func (tc *testCluster) lockInfo(name string) *lease.ResourceInfo {
 	tc.t.Helper()
-	a, _, err := tc.follower().runningNode().Query(timeoutCtx(5*time.Second), lease.Query{Type: lease.QueryResource, Kind: lease.KindLock,
+	a, _, err := tc.follower().runningNode().Query(timeoutCtx(5*time.Second), lease.Query{Type: lease.QueryResource, PageSize: 1000,
+		Kind: lease.KindLock,
 		Name: name}, locks.Linearizable)
 	if err != nil || a.Resource == nil {
 		tc.t.Fatalf("look at %s: %v %v", name, a.Code, err)
@@ -710,7 +711,8 @@ func (h *testHost) offlineState() *lease.State {
 // holderCount queries a host for the number of holders of a lock.
 func (tc *testCluster) holderCount(h *testHost, name string) int {
 	tc.t.Helper()
-	a, _, err := h.runningNode().Query(timeoutCtx(5*time.Second), lease.Query{Type: lease.QueryResource, Kind: lease.KindLock, Name: name},
+	a, _, err := h.runningNode().Query(timeoutCtx(5*time.Second), lease.Query{Type: lease.QueryResource, PageSize: 1000,
+		Kind: lease.KindLock, Name: name},
 		locks.Linearizable)
 	if err != nil || a.Resource == nil {
 		tc.t.Fatalf("look at %s: %v %v", name, a.Code, err)

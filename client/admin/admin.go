@@ -27,8 +27,9 @@ import (
 // Admin sends administrative requests through a [client.Client]. It is safe for concurrent use by multiple
 // goroutines.
 type Admin struct {
-	client     *client.Client
-	localReads bool
+	client      *client.Client
+	localReads  bool
+	shortQueues bool
 }
 
 // New returns an Admin that sends its requests through c.
@@ -36,7 +37,22 @@ func New(c *client.Client) *Admin { return &Admin{client: c} }
 
 // Local returns an Admin that reads from the sidecar's own replica without consulting a quorum. Local reads work
 // during an outage but may be stale; the Staleness field of a returned lock is an upper bound on its age.
-func (a *Admin) Local() *Admin { return &Admin{a.client, true} }
+func (a *Admin) Local() *Admin {
+	return &Admin{client: a.client, localReads: true, shortQueues: a.shortQueues}
+}
+
+// ShortQueues returns an Admin whose GetLock and GetElection list only the first five waiters instead of up to 1,000.
+// This is cheaper for callers that need only the holders or the length of the queue.
+func (a *Admin) ShortQueues() *Admin {
+	return &Admin{client: a.client, localReads: a.localReads, shortQueues: true}
+}
+
+func (a *Admin) queueParams() url.Values {
+	if a.shortQueues {
+		return url.Values{}
+	}
+	return buildParams("page_size", "1000")
+}
 
 // buildParams builds request parameters from alternating names and values, omitting empty values.
 func buildParams(pairs ...string) url.Values {
@@ -70,12 +86,12 @@ func doRequest[T any](ctx context.Context, a *Admin, method, path string, params
 
 // GetLock returns the state of a lock. If the name is not in use, it returns a free lock.
 func (a *Admin) GetLock(ctx context.Context, name string) (*api.Lock, error) {
-	return get[api.Lock](ctx, a, resourcePath(client.KindLock, name, ""), url.Values{})
+	return get[api.Lock](ctx, a, resourcePath(client.KindLock, name, ""), a.queueParams())
 }
 
 // GetElection returns the state of an election. If the name is not in use, it returns an election with no leader.
 func (a *Admin) GetElection(ctx context.Context, name string) (*api.Election, error) {
-	return get[api.Election](ctx, a, resourcePath(client.KindElection, name, ""), url.Values{})
+	return get[api.Election](ctx, a, resourcePath(client.KindElection, name, ""), a.queueParams())
 }
 
 // holderPath returns the path of a holder, relative to its lock or election.

@@ -75,7 +75,7 @@ func (a *Admin) awaitSuccessor(ctx context.Context, election string, token uint6
 	ticker := time.NewTicker(transferPollInterval)
 	defer ticker.Stop()
 	for confirmBy := time.Now().Add(transferConfirmTimeout); ; {
-		e, err := a.GetElection(ctx, election)
+		e, err := a.ShortQueues().GetElection(ctx, election)
 		if err != nil {
 			return nil, fmt.Errorf("%w; the result of the transfer is unknown: %w", err, client.ErrOutcomeUnknown)
 		}

@@ -22,7 +22,7 @@ export const detailPoller = createPoller(async () => {
   const resource = selected;
   if (!resource) return;
   const options = await readOptions();
-  const { body } = await getJSON(resourcePath(resource), options);
+  const { body } = await getJSON(resourcePath(resource), { ...options, page_size: 1000 });
   resource.panel.update(body);
   if (resource.index !== body.index) {
     resource.history = (await getJSON(`${resourcePath(resource)}/history`, options)).body;

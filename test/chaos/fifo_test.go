@@ -225,7 +225,7 @@ func TestFIFO_Failovers_GrantsWaitersInOrder(t *testing.T) {
 		})
 	}
 	testcluster.Eventually(t, testenv.Timeout, "all clients to be queued", func() error {
-		if a := g.Nodes[0].Get(fifoLockPath); len(a.Body.Queue)+int(finished.Load()) < waiters { // some waiters give up
+		if a := g.Nodes[0].Get(fifoLockPath + "?page_size=1000"); len(a.Body.Queue)+int(finished.Load()) < waiters { // some waiters give up
 			return fmt.Errorf("%d wait", len(a.Body.Queue))
 		}
 		return nil

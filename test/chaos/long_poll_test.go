@@ -30,7 +30,7 @@ func startStandbyWait(t *testing.T, n *testcluster.Node, path, lease, value stri
 	t.Helper()
 	c := n.DoAsync("PUT", path, "lease", lease, "wait", "1h", "value", value)
 	testcluster.Eventually(t, testenv.Timeout, "the standby's value "+value, func() error {
-		a := n.Get(path)
+		a := n.Get(path + "?page_size=1000")
 		for _, candidate := range a.Body.Standbys {
 			if candidate.Value == value {
 				return nil

@@ -74,7 +74,7 @@ func testLeaseID(n int) string { return fmt.Sprintf("own-lease-of-a-test-%05d", 
 func awaitQueue(t *testing.T, n *testcluster.Node, lock string, owners ...string) {
 	t.Helper()
 	testcluster.Eventually(t, testenv.Timeout, "the queue of "+lock, func() error {
-		a := n.Get("/v1/locks/" + lock)
+		a := n.Get("/v1/locks/" + lock + "?page_size=1000")
 		var have []string
 		for _, w := range a.Body.Queue {
 			have = append(have, w.Owner)

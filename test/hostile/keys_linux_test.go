@@ -30,8 +30,9 @@ const (
 
 // keyCatalog lists the attacks of two API keys. Half of the clients use a follower, and half use a proxy.
 var keyCatalog = []behavior{
-	{"large reads", overLimitClients, false, withWebKeys(get("/v1/elections/web.e"), get("/v1/elections/web.e?index=1&wait=1h")), readAll},
-	{"large reads that are abandoned", heavyClients, false, withWebKeys(get("/v1/elections/web.e")), disconnect},
+	{"large reads", overLimitClients, false, withWebKeys(get("/v1/elections/web.e?page_size=1000"),
+		get("/v1/elections/web.e?page_size=1000&index=1&wait=1h")), readAll},
+	{"large reads that are abandoned", heavyClients, false, withWebKeys(get("/v1/elections/web.e?page_size=1000")), disconnect},
 	{"Consul lists and backups that are read slowly", heavyClients, false, withWebKeys(get("/v1/kv/?recurse"), get("/v1/backup")), readSlowly},
 	{"proxied events", overLimitClients, false, withWebKeys(get("/v1/events")), readAll},
 	{"renewals of a large lease", overLimitClients, false, withWebKeys(put("/v1/leases/"+largeLease, "")), readAll},

@@ -138,7 +138,7 @@ func (j *ciJob) runDuringRestart(script string) string {
 
 func (j *ciJob) awaitQueueLength(n int) {
 	j.t.Helper()
-	testenv.Eventually(j.t, fmt.Sprint(n, " waiters"), func() bool { return len(j.voter.Get(j.lockPath).Body.Queue) == n })
+	testenv.Eventually(j.t, fmt.Sprint(n, " waiters"), func() bool { return j.voter.Get(j.lockPath).Body.QueueLength == n })
 }
 
 func (j *ciJob) wantToken(output string) {

@@ -38,7 +38,7 @@ func TestLockScript_SidecarHangs_StopsBeforeNextGrant(t *testing.T) {
 	locks.do(run+"locks/bash"+quiet, "working, token 1763846400000041")
 	election.do(run+"elections/bash"+quiet, "working, token 1763846400000041")
 	election.do("SIDELOCK_SERVER=http://localhost:5635 " + run + "elections/bash" + quiet)
-	election.run(step{at: "here", command: "curl -s localhost:5635/v1/elections/bash | jq '.standbys | length'",
+	election.run(step{at: "here", command: "curl -s localhost:5635/v1/elections/bash | jq .standby_count",
 		status: "200", want: []string{"1"}})
 	granted := acquireAsync(cluster.Nodes[1], "/v1/locks/bash", "ttl", "1s")
 	testcluster.Eventually(t, testenv.Timeout, "another to wait", func() error {

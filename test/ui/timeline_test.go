@@ -38,7 +38,7 @@ func generateHistory(t *testing.T, n *testcluster.Node, length time.Duration) {
 			response = n.DoAsync("POST", path, "owner", owner, "ttl", ttl, "wait", "5m")
 			testenv.Eventually(t, owner+" to hold or wait for "+name, func() bool {
 				isOwner := func(w api.Waiter) bool { return w.Owner == owner }
-				return len(response) > 0 || slices.ContainsFunc(n.Get(path).Body.Queue, isOwner)
+				return len(response) > 0 || slices.ContainsFunc(n.Get(path+"?page_size=1000").Body.Queue, isOwner)
 			})
 		})
 		script[to] = append(script[to], func() {

@@ -61,7 +61,7 @@ class TestCase(unittest.TestCase):
         return client
 
     def await_queue(self, length):
-        eventually(lambda: len(lock_state(self.name)["queue"]) == length)
+        eventually(lambda: lock_state(self.name)["queue_length"] == length)
 
     def await_free(self):
         eventually(lambda: lock_state(self.name)["state"] == "free")
