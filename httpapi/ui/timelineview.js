@@ -27,16 +27,16 @@ const historyPoller = createPoller(async () => {
   for (const item of changedItems().sort((a, b) => fetchedAt(a) - fetchedAt(b)).slice(0, rowsPerPoll)) {
     if (!items.some(({ key }) => key === item.key)) continue; // the user has moved on
     const history = await fetchCounted(`${resourcePath(item)}/history`);
-    const state = countWaiters(item) ? await fetchCounted(resourcePath(item)) : item;
+    const state = countWaiters(item) ? await fetchCounted(resourcePath(item), { page_size: 1000 }) : item;
     cache.set(item.key, { index: item.index, fetchedAt: performance.now(), timeline: buildTimeline(history, state) });
   }
   if (changedItems().length) historyPoller.request();
   draw();
 }, () => requestCount * pausePerRequest);
 
-async function fetchCounted(path) {
+async function fetchCounted(path, params) {
   requestCount++;
-  return (await getJSON(path, await readOptions())).body;
+  return (await getJSON(path, { ...params, ...await readOptions() })).body;
 }
 
 /** Renders the timelines for one page of rows, and fetches the histories that have changed. */
