@@ -97,8 +97,8 @@ func TestRenewer_OneKeyIsSlow_RenewsOtherKeyOnTime(t *testing.T) {
 			}
 		}
 		time.Sleep(21 * time.Second)
-		if got := renewals.Load(); got < 4 {
-			t.Errorf("the other key's hold was renewed %d times, want at least 4", got)
+		if got := renewals.Load(); got != 5 { // alignment brings the second renewal forward
+			t.Errorf("the other key's hold was renewed %d times, want 5", got)
 		}
 		if got, _ := recorder.callers.Load(lease.OpKeepAlive); got != budget.Caller("@renewer:other") {
 			t.Errorf("its last renewal was charged to %q", got)
