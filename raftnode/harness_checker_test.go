@@ -1140,6 +1140,11 @@ func (r *logReplay) checkResponse(op *clientOp) error {
 	if !ok {
 		return fmt.Errorf("response has index %d, which no node applied", want.Index)
 	}
+	for _, grant := range want.NewGrants {
+		if !r.renewalReported(op.lease, grant, want.Index) {
+			return fmt.Errorf("response at index %d has the new grant %+v, which no renewal reported", want.Index, grant)
+		}
+	}
 	logged := lease.Result{}
 	for k, res := range r.results[want.Index] {
 		c := &e.Commands[k]
@@ -1147,11 +1152,26 @@ func (r *logReplay) checkResponse(op *clientOp) error {
 			continue
 		}
 		logged = clientVisibleResult(c.Op, res, op.waits)
+		if len(logged.NewGrants) == 0 { // a sidecar that repeats a renewal keeps the new grants of the earlier attempts
+			logged.NewGrants = want.NewGrants
+		}
 		if reflect.DeepEqual(normalizeResult(logged), normalizeResult(want)) {
 			return nil
 		}
 	}
 	return fmt.Errorf("response at index %d:\n got %+v\n log %+v", want.Index, want, logged)
+}
+
+// renewalReported reports whether a renewal of the lease lists the grant as new at or before lastIndex.
+func (r *logReplay) renewalReported(id lease.ID, grant lease.Claim, lastIndex uint64) bool {
+	for index, results := range r.results {
+		for _, res := range results {
+			if index <= lastIndex && res.Lease == id && slices.Contains(res.NewGrants, grant) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // clientVisibleResult returns the result that a sidecar reports for an acquire whose last command had result r. The
