@@ -35,7 +35,7 @@ func lockView(l api.Lock) *resourceView {
 		kind:        client.KindLock,
 		response:    l,
 		holderCount: max(orZero(l.HolderCount), len(l.Holders)),
-		waiterCount: max(l.QueueLength, len(l.Queue)),
+		waiterCount: l.QueueLength,
 	}
 }
 
@@ -43,7 +43,7 @@ func electionView(e api.Election) *resourceView {
 	view := &resourceView{
 		kind:        client.KindElection,
 		response:    e,
-		waiterCount: max(e.StandbyCount, len(e.Standbys)),
+		waiterCount: e.StandbyCount,
 		Lock:        api.Lock{Name: e.Name, State: "no leader", Index: e.Index, Staleness: e.Staleness},
 	}
 	if l := e.Leader; l != nil {
