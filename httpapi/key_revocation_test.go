@@ -14,12 +14,14 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/httpapi"
+	"github.com/sidelock/sidelock/httpapi/clientconn"
 	"github.com/sidelock/sidelock/httpapi/keys"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
 	"github.com/sidelock/sidelock/raftnode/events"
 	"github.com/sidelock/sidelock/raftnode/locks"
 	"github.com/sidelock/sidelock/test/support/apitest"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // keysFileWithout returns apitest.AuthFile without the named key.
@@ -94,6 +96,31 @@ func TestKeyRevoked_Streams_CloseWithoutRelease(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+// The sidecar may notice the disconnect before it notices the revocation.
+func TestKeyRevoked_ClientDisconnects_ReleasesNothing(t *testing.T) {
+	ring, node, h := newKeyring(t, apitest.AuthFile), newFakeNode(), newFakeHold(holding)
+	started := make(chan context.Context)
+	paused, resume := context.WithCancel(t.Context())
+	defer resume()
+	node.hold = func(ctx context.Context, c lease.Command, _ time.Duration) (locks.Hold, locks.TimedResult, error) {
+		started <- ctx
+		<-paused.Done()
+		return h, grantedResult(c), nil
+	}
+	conn := tcpDialer(t, serveTCP(t, httpapi.Config{Node: node, Keys: ring}))()
+	if _, err := io.WriteString(conn, rawPost("/v1/locks/team-a/hold", "Authorization: Bearer "+apitest.TeamReadWriteKey)); err != nil {
+		t.Fatal(err)
+	}
+	request := receive(t, started)
+	loadKeys(t, ring, keysFileWithout(t, "team"))
+	conn.Close()
+	testenv.Eventually(t, "the disconnect", func() bool { return clientconn.ClosedByPeer(request, false) })
+	resume()
+	if got := receive(t, h.ended); !strings.HasPrefix(got, "by sidecar") {
+		t.Errorf("hold termination = %s, want by sidecar", got)
 	}
 }
 

@@ -145,3 +145,19 @@ func TestQuery_MaxBytes_DoesNotDecodeFurtherClaims(t *testing.T) {
 		t.Errorf("the query made %v allocations with 40 holders, and %v with 2", many, few)
 	}
 }
+
+func TestRenewLease_ManyUnreportedGrants_ListsBoundedNumber(t *testing.T) {
+	r := newFixture(t)
+	r.want(r.do(create(explicitLease, ttl(time.Hour))), OK)
+	for i := range 2 * MaxLocksPerAcquire {
+		name := fmt.Sprint("e", i)
+		r.wantHeld(r.do(campaign(name, name)))
+		r.wantQueued(r.do(campaign(name, explicitLease)), 1)
+		r.want(r.do(release(name, name, election)), OK)
+	}
+	for _, want := range []int{MaxLocksPerAcquire, 0} {
+		if got := r.want(r.do(onLease(OpRenewLease, explicitLease)), OK).NewGrants; len(got) != want {
+			t.Errorf("got %d new grants, want %d", len(got), want)
+		}
+	}
+}
