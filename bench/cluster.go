@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"flag"
@@ -27,6 +28,7 @@ type cluster struct {
 	nodeArgs    [][]string // command line of each node
 	nodes       []*exec.Cmd
 	apiAddrs    []string // host:port of each node's API
+	peerAddrs   []string
 }
 
 const (
@@ -40,6 +42,9 @@ var statusClient = &http.Client{Timeout: 5 * time.Second}
 var program = flag.String("program", "", "path of the sidelock binary to measure; by default it is built from source")
 
 var peerRTT = flag.Duration("rtt", 0, "round-trip time to add between the nodes during a workload")
+
+var dataDirs = flag.String("data-dirs", "",
+	"comma-separated empty data directories for the first nodes, which are kept afterward; by default they are temporary")
 
 func startCluster(ctx context.Context, n int, timing string, extraFlags ...string) (*cluster, error) {
 	dir, err := os.MkdirTemp("", "sidelock-bench-")
@@ -91,21 +96,34 @@ func startCluster(ctx context.Context, n int, timing string, extraFlags ...strin
 func (cl *cluster) addNode(apiPort, peerPort string, extraFlags ...string) error {
 	i := len(cl.nodes)
 	addr := "127.0.0.1:" + apiPort
-	own := []string{"--node", fmt.Sprintf("n%d", i+1), "--data-dir", filepath.Join(cl.dir, strconv.Itoa(i)),
+	own := []string{"--node", fmt.Sprintf("n%d", i+1), "--data-dir", cl.dataDir(i),
 		"--api-addr", addr, "--peer-addr", "127.0.0.1:" + peerPort}
 	cl.nodeArgs = append(cl.nodeArgs, slices.Concat(cl.commonFlags, own, extraFlags))
 	cl.nodes = append(cl.nodes, nil)
 	cl.apiAddrs = append(cl.apiAddrs, addr)
+	cl.peerAddrs = append(cl.peerAddrs, "127.0.0.1:"+peerPort)
 	return cl.startNode(i)
+}
+
+func (cl *cluster) dataDir(i int) string {
+	if dirs := strings.Split(*dataDirs, ","); i < len(dirs) && dirs[i] != "" {
+		return dirs[i]
+	}
+	return filepath.Join(cl.dir, strconv.Itoa(i))
 }
 
 // addProxy starts a proxy as the last node and waits until it is ready.
 func (cl *cluster) addProxy(ctx context.Context) error {
+	return cl.addReadyNode(ctx, "--role", "proxy")
+}
+
+// addReadyNode starts an additional node on free ports and waits until it is ready.
+func (cl *cluster) addReadyNode(ctx context.Context, extraFlags ...string) error {
 	ports, err := freePorts(2)
 	if err != nil {
 		return err
 	}
-	if err := cl.addNode(ports[0], ports[1], "--role", "proxy"); err != nil {
+	if err := cl.addNode(ports[0], ports[1], extraFlags...); err != nil {
 		return err
 	}
 	return cl.waitReady(ctx)
@@ -120,6 +138,16 @@ func (cl *cluster) startNode(i int) error {
 	}
 	cl.nodes[i] = cmd
 	return nil
+}
+
+// writePeerSecret writes a new peer secret to a temporary file, which the caller must remove.
+func writePeerSecret() (path string, err error) {
+	f, err := os.CreateTemp("", "sidelock-bench-secret-")
+	if err != nil {
+		return "", err
+	}
+	_, err = f.WriteString(rand.Text() + rand.Text())
+	return f.Name(), errors.Join(err, f.Close())
 }
 
 // freePorts returns n ports that are currently unused.

@@ -335,18 +335,13 @@ func startCrowd(ctx context.Context, size int, timing string) (_ *crowd, err err
 func (c *crowd) startProcesses(count int, timing string) (err error) {
 	flags := []string{"--cluster-name", "bench"}
 	if *crowdTLS {
-		secret, err := os.CreateTemp("", "sidelock-bench-secret-")
-		if err != nil {
+		if c.secretFile, err = writePeerSecret(); err != nil {
 			return err
 		}
-		c.secretFile = secret.Name()
-		if _, err := secret.WriteString(rand.Text() + rand.Text()); errors.Join(err, secret.Close()) != nil {
-			return fmt.Errorf("failed to write the peer secret to %s", secret.Name())
-		}
-		if c.deps.Security, err = mtls.FromSecret(c.ctx, secret.Name(), c.deps.Logger); err != nil {
+		if c.deps.Security, err = mtls.FromSecret(c.ctx, c.secretFile, c.deps.Logger); err != nil {
 			return err
 		}
-		flags = append(flags, "--peer-secret-file", secret.Name())
+		flags = append(flags, "--peer-secret-file", c.secretFile)
 	}
 	if c.cluster, err = startCluster(c.ctx, crowdVoters, timing, flags...); err != nil {
 		return err

@@ -19,6 +19,10 @@
 //   - renew: renew leases that were created in advance
 //   - read: linearizable GET of held locks
 //   - leader: GetElection of the Go client, with one election per caller
+//   - shared-leader: GET of one election with 100 candidates
+//   - observe-leader: time until all clients, which are candidates, have seen the successor of a leader that resigns
+//   - observe-value: the same for a new value of the leader
+//   - idle-election: syncs, writes, traffic and CPU time of one election, with a sidecar for each client
 //   - handover: all clients contend for one lock
 //   - lock-handover: the same with Lock and Release of the Go client
 //   - idle: CPU time per second and memory of an idle cluster

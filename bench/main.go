@@ -59,6 +59,7 @@ func main() {
 func parseFlags() (options, error) {
 	var o options
 	names := append(slices.Sorted(maps.Keys(workloads)), "idle", "hold", "keep", "restart")
+	names = append(names, electionWorkloads...)
 	clients := flag.String("clients", "1,64,256", "comma-separated client counts, one run for each")
 	flag.StringVar(&o.workloadName, "work", "acquire", "workload: "+strings.Join(names, ", "))
 	flag.StringVar(&o.language, "language", "go", "client library for the keep workload: go, python, java or javascript")
@@ -86,7 +87,7 @@ func parseFlags() (options, error) {
 	if o.failoverTrials > 0 && !set["clients"] {
 		*clients = "0,64"
 	}
-	if (o.workloadName == "keep" || o.workloadName == "restart") && !set["clients"] {
+	if (o.workloadName == "keep" || o.workloadName == "restart" || slices.Contains(electionWorkloads, o.workloadName)) && !set["clients"] {
 		*clients = "64"
 	}
 	for _, s := range strings.Split(*clients, ",") {
@@ -109,7 +110,16 @@ func parseFlags() (options, error) {
 }
 
 func run(ctx context.Context, o options) error {
-	cl, err := startCluster(ctx, o.nodes, o.timing, "--bootstrap-immediately", "--cluster-name", "bench")
+	flags := []string{"--bootstrap-immediately", "--cluster-name", "bench"}
+	if o.workloadName == "idle-election" { // TLS adds to the traffic
+		secretFile, err := writePeerSecret()
+		if err != nil {
+			return err
+		}
+		defer os.Remove(secretFile)
+		flags = append(flags, "--peer-secret-file", secretFile)
+	}
+	cl, err := startCluster(ctx, o.nodes, o.timing, flags...)
 	if err != nil {
 		return err
 	}
@@ -126,6 +136,8 @@ func run(ctx context.Context, o options) error {
 			r, err = measureMemoryPerLock(cl, o, clients)
 		case "keep":
 			r, err = measureKeep(ctx, cl, o, clients)
+		case "observe-leader", "observe-value", "idle-election":
+			r, err = measureElection(ctx, cl, o, clients)
 		case "restart":
 			if err = cl.preloadLocks(0, o.leases-1); err == nil { // measureRestarts acquires one more
 				r, err = measureRestarts(ctx, cl)

@@ -28,6 +28,8 @@ type result struct {
 	Count      int     `json:"count"`
 	Errors     int     `json:"errors"`
 	Error      string  `json:"first_error,omitempty"`
+
+	Idle idleCost `json:"idle,omitzero"` // per second, for idle-election
 }
 
 const resultHeader = "work       nodes  via       clients       /s    p50 ms    p99 ms    max ms  node µs  driver µs   errors"
@@ -36,6 +38,9 @@ func (r result) String() string {
 	s := fmt.Sprintf("%-10s %5d  %-8s %8d %8.0f  %8.2f  %8.2f  %8.2f  %7.0f  %9.0f  %7d", r.Work, r.Nodes, r.Via,
 		r.Clients,
 		r.PerSecond, r.P50, r.P99, r.Max, r.NodeCPU, r.DriverCPU, r.Errors)
+	if r.Idle != (idleCost{}) {
+		s += fmt.Sprintf("\n           per second: %+.4v", r.Idle)
+	}
 	if r.Error != "" {
 		s += "\n           first error: " + r.Error
 	}

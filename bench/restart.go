@@ -82,7 +82,7 @@ func (cl *cluster) prepareLog(ctx context.Context, leader, follower int) error {
 // logIndexes returns the index of node i's latest snapshot, which is zero if it has none, and its commit index.
 func (cl *cluster) logIndexes(i int) (snapshot, commit uint64, err error) {
 	// The name of a complete snapshot is TERM-INDEX-TIMESTAMP. The pattern is well-formed, and the matches are sorted.
-	if paths, _ := filepath.Glob(filepath.Join(cl.dir, strconv.Itoa(i), "snapshots", "*-*-*[0-9]")); len(paths) > 0 {
+	if paths, _ := filepath.Glob(filepath.Join(cl.dataDir(i), "snapshots", "*-*-*[0-9]")); len(paths) > 0 {
 		index := strings.Split(filepath.Base(paths[len(paths)-1]), "-")[1]
 		if snapshot, err = strconv.ParseUint(index, 10, 64); err != nil {
 			return 0, 0, err

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"strconv"
 	"time"
 )
 
@@ -48,7 +47,7 @@ func measureSnapshot(ctx context.Context, cl *cluster) (time.Duration, result, e
 		acquires, err = acquireUntilDone(ctx, &client{conn: conn})
 		loadErr <- err
 	}()
-	snapshot, err := awaitSnapshot(ctx, filepath.Join(cl.dir, strconv.Itoa(leader)))
+	snapshot, err := awaitSnapshot(ctx, cl.dataDir(leader))
 	cancel()
 	if err := errors.Join(<-loadErr, err); err != nil {
 		return 0, result{}, err

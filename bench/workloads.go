@@ -40,6 +40,7 @@ var workloads = map[string]*workload{
 	"lock":          {prepare: prepareGoClient, step: tryLock},
 	"lock-handover": {prepare: prepareGoClient, step: lockContended},
 	"leader":        {prepare: campaign, step: getOwnElection},
+	"shared-leader": {prepare: addCandidates, step: getSharedElection},
 }
 
 var errOverloaded = errors.New("429 Too Many Requests")
@@ -106,6 +107,31 @@ func getOwnElection(c *client) (time.Duration, error) {
 	e, err := c.sharedConns.goClient.GetElection(context.Background(), name)
 	if err == nil && e.Value != name {
 		err = fmt.Errorf("election %s has the wrong leader: %+v", name, e)
+	}
+	return time.Since(start), err
+}
+
+// addCandidates makes the first client fill the election that all clients read.
+func addCandidates(c *client, _ options, clients int) error {
+	c.electionPrefix = fmt.Sprintf("shared-%d-", clients)
+	for i := 0; i < queriedCandidates && c.number == 0; i++ {
+		status, err := c.do(http.MethodPost, "/v1/elections/"+c.electionPrefix+electionName, "ttl=1h&value="+candidateValue(i))
+		if err != nil {
+			return err
+		}
+		if status >= http.StatusMultipleChoices {
+			return fmt.Errorf("campaign: %d %.200s", status, c.responseBody)
+		}
+	}
+	return nil
+}
+
+// getSharedElection asks who leads with a plain request, and checks the result.
+func getSharedElection(c *client) (time.Duration, error) {
+	start := time.Now()
+	err := c.doExpectingStatus("read", http.MethodGet, "/v1/elections/"+c.electionPrefix+electionName, "", http.StatusOK)
+	if err == nil && c.responseField("value") != candidateValue(0) {
+		err = fmt.Errorf("the election has the wrong leader: %.200s", c.responseBody)
 	}
 	return time.Since(start), err
 }

@@ -7,6 +7,7 @@ import (
 	"os"
 	"slices"
 	"strconv"
+	"strings"
 )
 
 // contender is a system together with the client that drives it.
@@ -17,7 +18,8 @@ type contender struct {
 
 func viaSidelock(client, work string, extraFlags ...string) contender {
 	return contender{"sidelock, " + client, func(s *suite, ctx context.Context, sc scenario) (measurement, error) {
-		flags := []string{"-rate", strconv.Itoa(sc.rate), "-via", cmp.Or(sc.via, "all"), "-rtt", sc.rtt.String()}
+		flags := []string{"-rate", strconv.Itoa(sc.rate), "-via", cmp.Or(sc.via, "all"), "-rtt", sc.rtt.String(),
+			"-data-dirs", strings.Join(sc.dataDirs, ",")}
 		return s.measureSidelock(ctx, work, sc.clients, append(flags, extraFlags...)...)
 	}}
 }
@@ -63,6 +65,8 @@ func (s *suite) writeReadComparison(ctx context.Context) error {
 	return s.writeComparison(ctx, "reads", []comparison{
 		{"Read, 64 clients", scenario{clients: 64}, []contender{viaGoClient("leader"), viaNetHTTP("read"), viaEtcd("read")}},
 		{"Read, one client per node", scenario{clients: nodes}, []contender{viaGoClient("leader"), viaEtcd("read")}},
+		{"One election of 100 candidates, 64 clients", scenario{clients: 64},
+			[]contender{viaNetHTTP("shared-leader"), viaEtcd("shared-leader")}},
 	})
 }
 
@@ -110,14 +114,14 @@ func (s *suite) alternate(ctx context.Context, c comparison) ([][]measurement, e
 	for round := range s.runsPerRow {
 		for turn := range c.contenders {
 			i := (round + turn) % len(c.contenders)
-			m, err := c.contenders[i].measure(s, ctx, c.scenario)
+			m, err := s.measureOnDisks(ctx, c.contenders[i], c.scenario)
 			if err != nil {
 				return nil, err
 			}
 			if m.Count == 0 {
 				return nil, fmt.Errorf("%s; %s: no request started during the run", c.title, c.contenders[i].title)
 			}
-			fmt.Fprintf(os.Stderr, "%s; round %d; %s: %.0f/s\n", c.title, round+1, c.contenders[i].title, m.PerSecond)
+			fmt.Fprintf(os.Stderr, "%s; round %d; %s: %d operations\n", c.title, round+1, c.contenders[i].title, m.Count)
 			results[i] = append(results[i], m)
 		}
 	}

@@ -7,6 +7,9 @@
 //	cd bench/peers && go run . -results      # throughput and latency of locks (about 13 minutes)
 //	cd bench/peers && go run . -renewals     # the same for individual renewals (about 3 minutes)
 //	cd bench/peers && go run . -reads        # the same for linearizable reads
+//	cd bench/peers && go run . -disks        # locks on ext4 with slow writes; requires root, nbdkit and nbdfuse
+//	cd bench/peers && go run . -standbys     # the cost of an idle election; requires the same
+//	cd bench/peers && go run . -observers    # time until 500 candidates have seen a change
 //	cd bench/peers && go run . -keep         # CPU time to keep 10,000 locks; requires Python, a JDK and Node.js
 //	cd bench/peers && go run . -fixed-rates  # latency under an open-loop load
 //	cd bench/peers && go run . -delay        # latency with a round trip of 10 ms between the nodes
@@ -29,6 +32,8 @@
 //   - fresh: grant a new lease, put if absent, then revoke
 //   - renew: unary keepalives for 10,000 leases
 //   - read: linearizable gets
+//   - shared-leader: leader queries for one election with 100 candidates
+//   - observe-leader, observe-value, idle-election: as in the parent directory
 //   - handover: all clients contend for one etcd mutex
 //   - idle: no load
 //   - hold: hold 100,000 locks and measure their memory

@@ -27,19 +27,20 @@ type cluster struct {
 	binary     string
 	dir        string
 	flags      []string
+	dataDirs   []string // if nil, they are in dir
 	members    []*exec.Cmd
 	advertised [nodes]string // addresses at which the members reach each other
 }
 
-// startEtcd starts three members on loopback, with a round-trip time of rtt between them.
-func startEtcd(ctx context.Context, binary string, rtt time.Duration, flags []string) (*cluster, error) {
+// startEtcd starts three members on loopback, with the network, disks and flags of a scenario.
+func startEtcd(ctx context.Context, binary string, sc scenario) (*cluster, error) {
 	dir, err := os.MkdirTemp("", "etcd-bench-")
 	if err != nil {
 		return nil, err
 	}
-	c := &cluster{binary: binary, dir: dir, flags: flags, members: make([]*exec.Cmd, nodes)}
+	c := &cluster{binary: binary, dir: dir, flags: sc.etcdFlags, dataDirs: sc.dataDirs, members: make([]*exec.Cmd, nodes)}
 	for i := range nodes {
-		if c.advertised[i], err = startDelayRelay(ctx, peerAddr(i), rtt); err != nil {
+		if c.advertised[i], err = startDelayRelay(ctx, peerAddr(i), sc.rtt); err != nil {
 			c.stop()
 			return nil, err
 		}
@@ -60,7 +61,7 @@ func (c *cluster) startMember(i int) error {
 		members = append(members, fmt.Sprintf("e%d=http://%s", m, c.advertised[m]))
 	}
 	api := fmt.Sprintf("http://127.0.0.1:%d", basePort+10*i)
-	cmd := exec.Command(c.binary, "--name", fmt.Sprintf("e%d", i), "--data-dir", filepath.Join(c.dir, strconv.Itoa(i)),
+	cmd := exec.Command(c.binary, "--name", fmt.Sprintf("e%d", i), "--data-dir", c.dataDir(i),
 		"--listen-client-urls", api, "--advertise-client-urls", api, "--listen-peer-urls", "http://"+peerAddr(i),
 		"--initial-advertise-peer-urls", "http://"+c.advertised[i], "--initial-cluster", strings.Join(members, ","), "--log-level", "panic")
 	cmd.Args = append(cmd.Args, c.flags...)
@@ -69,6 +70,13 @@ func (c *cluster) startMember(i int) error {
 	}
 	c.members[i] = cmd
 	return nil
+}
+
+func (c *cluster) dataDir(i int) string {
+	if c.dataDirs != nil {
+		return c.dataDirs[i]
+	}
+	return filepath.Join(c.dir, strconv.Itoa(i))
 }
 
 func (c *cluster) killMember(i int) {

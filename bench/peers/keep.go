@@ -31,8 +31,12 @@ func (s *suite) writeKeepReport(ctx context.Context) error {
 		}
 		t.addRow(c.title, fmt.Sprintf("%.0f ms/s", m.CPU/1000), fmt.Sprintf("%.0f ms/s", m.ClientCPU/1000))
 	}
-	return s.replaceResultsBlock("keep", fmt.Sprintf(
-		"%s\nEach row is the mean over one run of %v. The version of etcd is %s.\n", t, keepDuration, etcdVersion()))
+	return s.replaceResultsBlock("keep", t.String()+meanNote())
+}
+
+// meanNote returns the paragraph that follows a table of costs per second.
+func meanNote() string {
+	return fmt.Sprintf("\nEach row is the mean over one run of %v. The version of etcd is %s.\n", keepDuration, etcdVersion())
 }
 
 // measureKeep measures the CPU time per second that etcd and its client need to keep keptLocks keys, which are spread

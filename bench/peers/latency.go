@@ -44,28 +44,43 @@ func (s *suite) writeFixedRateReport(ctx context.Context) error {
 	return s.replaceResultsBlock("fixed-rates", t.String()+s.medianNote())
 }
 
-// writeDelayReport compares the latencies of a single caller when the nodes are a round trip of 10 ms apart.
+// writeDelayReport compares latencies when the nodes are a round trip of 10 ms apart.
 func (s *suite) writeDelayReport(ctx context.Context) error {
-	t := newTable(1, "Operation", "sidelock, p50 in ms", "etcd, p50 in ms")
+	const rtt = 10 * time.Millisecond
+	var comparisons []comparison
 	for _, op := range latencyOperations {
-		for _, via := range []struct{ name, title string }{{"leader", "the Raft leader"}, {"follower", "a follower"}} {
-			title := op.title + " through " + via.title
-			results, err := s.alternate(ctx, comparison{title, scenario{clients: 1, via: via.name, rtt: 10 * time.Millisecond}, op.contenders})
-			if err != nil {
-				return err
-			}
-			cells := []string{title}
-			for _, runs := range results {
-				var p50 []float64
-				for _, m := range runs {
-					p50 = append(p50, m.P50)
-				}
-				cells = append(cells, formatMedianAndRange(1, p50))
-			}
-			t.addRow(cells...)
-		}
+		comparisons = append(comparisons,
+			comparison{op.title + " through the Raft leader", scenario{clients: 1, via: "leader", rtt: rtt}, op.contenders},
+			comparison{op.title + " through a follower", scenario{clients: 1, via: "follower", rtt: rtt}, op.contenders})
+	}
+	comparisons = append(comparisons, comparison{"Overlapping acquires through the followers, 200/s",
+		scenario{clients: 64, rate: 200, via: "follower", rtt: rtt}, []contender{viaGoClient("lock"), viaEtcd("acquire")}})
+	t, err := s.compareLatencies(ctx, "Operation", comparisons)
+	if err != nil {
+		return err
 	}
 	return s.replaceResultsBlock("delay", t.String()+s.medianNote())
+}
+
+// compareLatencies returns a table of median latencies. Each comparison must have two contenders.
+func (s *suite) compareLatencies(ctx context.Context, header string, comparisons []comparison) (*table, error) {
+	t := newTable(1, header, "sidelock, p50 in ms", "etcd, p50 in ms")
+	for _, c := range comparisons {
+		results, err := s.alternate(ctx, c)
+		if err != nil {
+			return nil, err
+		}
+		cells := []string{c.title}
+		for _, runs := range results {
+			var p50 []float64
+			for _, m := range runs {
+				p50 = append(p50, m.P50)
+			}
+			cells = append(cells, formatMedianAndRange(1, p50))
+		}
+		t.addRow(cells...)
+	}
+	return t, nil
 }
 
 // writeRestartReport measures how long a sidelock follower takes to restart.

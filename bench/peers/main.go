@@ -19,8 +19,7 @@ import (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	work := flag.String("work", "acquire",
-		"etcd workload: acquire, fresh, renew, read, handover, idle, hold, keep, keep-shared, kill or freeze")
+	work := flag.String("work", "acquire", "etcd workload; go doc lists them")
 	clients := flag.Int("clients", 64, "number of clients for -work")
 	s := &suite{}
 	flag.DurationVar(&s.runDuration, "for", 10*time.Second, "duration of each run")
@@ -101,6 +100,8 @@ type measurement struct {
 	Median    float64 `json:"median_ms"`     // failover
 	Worst     float64 `json:"worst_ms"`      // failover
 
+	Idle idleCost `json:"idle"` // idle-election, per second
+
 	LogEntries int    `json:"log_entries"` // restart
 	Count      int    `json:"count"`
 	Errors     int    `json:"errors"`
@@ -112,12 +113,15 @@ const (
 	failoverTrials = 12
 )
 
-// scenario is the load and the network with which a workload runs.
+// scenario is the load, the network and the disks with which a workload runs.
 type scenario struct {
 	clients int
 	rate    int           // operations per second; 0 means closed loop
 	via     string        // "leader" or "follower"; empty means all nodes
 	rtt     time.Duration // between the nodes
+
+	writeDelay time.Duration // of emulated disks; 0 means the machine's own disk
+	dataDirs   []string      // one on each emulated disk; set by measureOnDisks
 
 	etcdFlags []string // in addition to the defaults
 }
@@ -127,6 +131,9 @@ func warmupFor(length time.Duration) time.Duration { return min(time.Second, len
 
 func (c *cluster) measure(ctx context.Context, name string, sc scenario, members []int, length time.Duration) (measurement, error) {
 	n := sc.clients
+	if slices.Contains(electionWorkloads, name) {
+		return c.measureElection(ctx, name, n)
+	}
 	// As in an application, and as with sidelock's Go client, all callers of one member share a client.
 	conns := make([]*clientv3.Client, min(n, len(members)))
 	for i := range conns {

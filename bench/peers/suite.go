@@ -16,7 +16,7 @@ import (
 
 // suite runs measurements of sidelock and etcd. Each measurement starts a new cluster.
 type suite struct {
-	binDir      string        // contains the binaries
+	binDir      string        // contains the binaries and the mount points of emulated disks
 	runDuration time.Duration // of each run
 	runsPerRow  int
 	program     string // if not empty, the sidelock binary to use instead of building one
@@ -89,7 +89,7 @@ func (s *suite) measureSidelock(ctx context.Context, work string, clients int, e
 func (s *suite) measureEtcd(ctx context.Context, work string, sc scenario) (measurement, error) {
 	ctx, stopRelays := context.WithCancel(ctx)
 	defer stopRelays()
-	c, err := startEtcd(ctx, filepath.Join(s.binDir, "etcd"), sc.rtt, sc.etcdFlags)
+	c, err := startEtcd(ctx, filepath.Join(s.binDir, "etcd"), sc)
 	if err != nil {
 		return measurement{}, err
 	}

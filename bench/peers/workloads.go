@@ -31,11 +31,12 @@ type workload struct {
 }
 
 var workloads = map[string]workload{
-	"acquire":  {grantLease, acquire},
-	"fresh":    {nil, acquireWithNewLease},
-	"renew":    {grantManyLeases, renew},
-	"read":     {put, readOwnKey},
-	"handover": {createMutex, lockAndUnlock},
+	"acquire":       {grantLease, acquire},
+	"fresh":         {nil, acquireWithNewLease},
+	"renew":         {grantManyLeases, renew},
+	"read":          {put, readOwnKey},
+	"handover":      {createMutex, lockAndUnlock},
+	"shared-leader": {addCandidates, getLeader},
 }
 
 func grantLease(ctx context.Context, c *client) error {
@@ -112,6 +113,26 @@ func readOwnKey(ctx context.Context, c *client) (time.Duration, error) {
 	r, err := c.Get(ctx, key)
 	if err == nil && len(r.Kvs) == 0 {
 		err = fmt.Errorf("key %s does not exist", key)
+	}
+	return time.Since(start), err
+}
+
+// addCandidates makes the first client create the keys that the campaigns of an election would.
+func addCandidates(ctx context.Context, c *client) error {
+	for i := 0; i < queriedCandidates && c.number == 0; i++ {
+		if _, err := c.Put(ctx, fmt.Sprintf("%s/%016x", electionName, i), candidateValue(i)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// getLeader sends the request of [concurrency.Election.Leader], and checks the result.
+func getLeader(ctx context.Context, c *client) (time.Duration, error) {
+	start := time.Now()
+	r, err := c.Get(ctx, electionName+"/", clientv3.WithFirstCreate()...)
+	if err == nil && (len(r.Kvs) != 1 || string(r.Kvs[0].Value) != candidateValue(0)) {
+		err = fmt.Errorf("the election has the wrong leader: %v", r.Kvs)
 	}
 	return time.Since(start), err
 }

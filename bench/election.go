@@ -1,0 +1,231 @@
+package main
+
+// Like load.go, this file is also part of the peers module.
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+const (
+	electionName = "billing"
+	// queriedCandidates is the size of the election that the workloads for leader queries read.
+	queriedCandidates = 100
+	// joinPeriod is the time over which the candidates join. It covers a renewal interval, so that their renewals do
+	// not coincide merely because they started together.
+	joinPeriod = keepTTL / 3
+	// observedChanges is the number of changes in one measurement of observers.
+	observedChanges = 5
+	// observerPause lets the observers send their next request before a change.
+	observerPause = 700 * time.Millisecond
+)
+
+// electionWorkloads are the workloads whose clients are replicas.
+var electionWorkloads = []string{"observe-leader", "observe-value", "idle-election"}
+
+// replica is one instance of an application, with a client of its own.
+type replica interface {
+	// campaign blocks until the replica leads.
+	campaign(ctx context.Context, value string) error
+	setValue(ctx context.Context, value string) error
+	resign(ctx context.Context) error
+	// observe reports the leader's value at least once per change. It only returns with an error.
+	observe(ctx context.Context, report func(value string)) error
+}
+
+// candidateValue returns the address that candidate i publishes.
+func candidateValue(i int) string { return fmt.Sprintf("10.42.%d.%d:8080", i/256, i%256) }
+
+// startCampaigns makes all replicas candidates. The channel receives the index of each replica that is elected.
+func startCampaigns(ctx context.Context, fail context.CancelCauseFunc, replicas []replica) <-chan int {
+	elected := make(chan int, len(replicas))
+	for i, r := range replicas {
+		go func() {
+			if err := r.campaign(ctx, candidateValue(i)); err != nil {
+				fail(err)
+				return
+			}
+			elected <- i
+		}()
+		sleep(ctx, joinPeriod/time.Duration(len(replicas)))
+	}
+	return elected
+}
+
+// measureObservers runs an election that all candidates observe, and returns how long each change took to reach all
+// of them, in ascending order. The leader either resigns or changes its value.
+func measureObservers(ctx context.Context, replicas []replica, resign bool) ([]time.Duration, error) {
+	if len(replicas) <= observedChanges {
+		return nil, fmt.Errorf("the workload needs more than %d clients", observedChanges)
+	}
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
+	defer cancel()
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	elected := startCampaigns(ctx, fail, replicas)
+	seen := make(chan string, len(replicas)*(observedChanges+1))
+	for _, r := range replicas {
+		go func() {
+			last := ""
+			fail(r.observe(ctx, func(value string) {
+				if value != last && value != "" {
+					last = value
+					seen <- value
+				}
+			}))
+		}()
+	}
+	awaitObservers := func(want string) {
+		for range replicas {
+			if got := receive(ctx, seen); got != want {
+				fail(fmt.Errorf("an observer saw the leader %q, want %q", got, want))
+			}
+		}
+	}
+	leader := receive(ctx, elected)
+	awaitObservers(candidateValue(leader))
+	var latencies []time.Duration
+	for change := 0; change < observedChanges && ctx.Err() == nil; change++ {
+		sleep(ctx, observerPause)
+		start, value := time.Now(), strconv.Itoa(change)
+		if resign {
+			if err := replicas[leader].resign(ctx); err != nil {
+				return nil, err
+			}
+			leader = receive(ctx, elected)
+			value = candidateValue(leader)
+		} else if err := replicas[leader].setValue(ctx, value); err != nil {
+			return nil, err
+		}
+		awaitObservers(value)
+		latencies = append(latencies, time.Since(start))
+	}
+	slices.Sort(latencies)
+	return latencies, context.Cause(ctx)
+}
+
+// receive returns the next value of c, or the zero value if ctx is done first.
+func receive[T any](ctx context.Context, c <-chan T) (v T) {
+	select {
+	case v = <-c:
+	case <-ctx.Done():
+	}
+	return v
+}
+
+// idleCost is what a cluster spends on an election in which nothing happens, either in total or per second.
+type idleCost struct {
+	Syncs        float64 `json:"syncs"`         // of one voter
+	DiskBytes    float64 `json:"disk_bytes"`    // written to that voter's block device
+	NetworkBytes float64 `json:"network_bytes"` // between all machines
+	CPUMillis    float64 `json:"cpu_ms"`        // of all nodes
+}
+
+// idleMeter reads the counters of a cluster.
+type idleMeter struct {
+	voterAddr   string   // serves /metrics
+	voterDir    string   // on a block device that nothing else writes to
+	remoteAddrs []string // the listeners that would be reached from other machines
+	nodeCPU     func() time.Duration
+}
+
+// measure runs an election among the replicas, and returns its cost per second. It fails if the leader changes.
+func (m idleMeter) measure(ctx context.Context, replicas []replica) (idleCost, error) {
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	elected := startCampaigns(ctx, fail, replicas)
+	sleep(ctx, joinPeriod)
+	before, err := m.read()
+	if err != nil {
+		return idleCost{}, err
+	}
+	sleep(ctx, keepDuration)
+	after, err := m.read()
+	if len(elected) != 1 {
+		fail(fmt.Errorf("%d candidates were elected, want 1", len(elected)))
+	}
+	seconds := keepDuration.Seconds()
+	return idleCost{
+		Syncs:        (after.Syncs - before.Syncs) / seconds,
+		DiskBytes:    (after.DiskBytes - before.DiskBytes) / seconds,
+		NetworkBytes: (after.NetworkBytes - before.NetworkBytes) / seconds,
+		CPUMillis:    (after.CPUMillis - before.CPUMillis) / seconds,
+	}, errors.Join(err, context.Cause(ctx))
+}
+
+func (m idleMeter) read() (idleCost, error) {
+	network, networkErr := m.networkBytes()
+	syncs, syncsErr := m.syncs()
+	disk, diskErr := m.diskBytes()
+	return idleCost{syncs, disk, network, m.nodeCPU().Seconds() * 1000}, errors.Join(networkErr, syncsErr, diskErr)
+}
+
+func (m idleMeter) syncs() (float64, error) {
+	// The connection is closed afterward, so that networkBytes does not count it.
+	web := http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
+	resp, err := web.Get("http://" + m.voterAddr + "/metrics")
+	if err != nil {
+		return 0, err
+	}
+	defer resp.Body.Close()
+	page, err := io.ReadAll(resp.Body)
+	if err != nil {
+		return 0, err
+	}
+	return sumMatches(`(?m)^(?:sidelock_fsync|etcd_disk_wal_fsync|etcd_disk_backend_commit)_duration_seconds_count\S* (\S+)$`, page)
+}
+
+func (m idleMeter) diskBytes() (float64, error) {
+	if err := exec.Command("sync", "--file-system", m.voterDir).Run(); err != nil {
+		return 0, fmt.Errorf("sync: %w", err)
+	}
+	device, err := exec.Command("findmnt", "--noheadings", "--output", "MAJ:MIN", "--target", m.voterDir).Output()
+	if err != nil {
+		return 0, fmt.Errorf("findmnt: %w", err)
+	}
+	stat, err := os.ReadFile("/sys/dev/block/" + strings.TrimSpace(string(device)) + "/stat")
+	if err != nil {
+		return 0, fmt.Errorf("%s must be on a block device: %w", m.voterDir, err)
+	}
+	const sectorBytes, sectorsWrittenField = 512, 6 // see Documentation/block/stat.rst in Linux
+	sectors, err := strconv.ParseFloat(strings.Fields(string(stat))[sectorsWrittenField], 64)
+	return sectors * sectorBytes, err
+}
+
+// networkBytes returns the traffic of the open connections to m.remoteAddrs in both directions.
+func (m idleMeter) networkBytes() (float64, error) {
+	sockets, err := exec.Command("ss", "-Htni", "state", "established", "src "+strings.Join(m.remoteAddrs, " or src ")).Output()
+	if err != nil {
+		return 0, fmt.Errorf("ss: %w", err)
+	}
+	const headerBytes = 52 // IPv4, and TCP with timestamps
+	payload, payloadErr := sumMatches(` bytes_(?:sent|received):(\d+)`, sockets)
+	packets, packetsErr := sumMatches(` segs_(?:out|in):(\d+)`, sockets)
+	return payload + packets*headerBytes, errors.Join(payloadErr, packetsErr)
+}
+
+// sumMatches adds up the numbers that the first subexpression of pattern matches. It fails if there are none.
+func sumMatches(pattern string, text []byte) (sum float64, err error) {
+	matches := regexp.MustCompile(pattern).FindAllSubmatch(text, -1)
+	if matches == nil {
+		return 0, fmt.Errorf("no counter matches %q", pattern)
+	}
+	for _, match := range matches {
+		n, err := strconv.ParseFloat(string(match[1]), 64)
+		if err != nil {
+			return 0, err
+		}
+		sum += n
+	}
+	return sum, nil
+}
