@@ -22,7 +22,8 @@
 //   - shared-leader: GET of one election with 100 candidates
 //   - observe-leader: time until all clients, which are candidates, have seen the successor of a leader that resigns
 //   - observe-value: the same for a new value of the leader
-//   - idle-election: syncs, writes, traffic and CPU time of one election, with a sidecar for each client
+//   - idle-election: syncs, writes, traffic and CPU time of one election, with a sidecar for each client. The writes
+//     are those of the whole block device, so give the first node its own with -data-dirs
 //   - handover: all clients contend for one lock
 //   - lock-handover: the same with Lock and Release of the Go client
 //   - idle: CPU time per second and memory of an idle cluster

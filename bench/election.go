@@ -21,13 +21,13 @@ const (
 	electionName = "billing"
 	// queriedCandidates is the size of the election that the workloads for leader queries read.
 	queriedCandidates = 100
-	// joinPeriod is the time over which the candidates join. It covers a renewal interval, so that their renewals do
+	// joinDuration is the time over which the candidates join. It covers a renewal interval, so that their renewals do
 	// not coincide merely because they started together.
-	joinPeriod = keepTTL / 3
+	joinDuration = keepTTL / 3
 	// observedChanges is the number of changes in one measurement of observers.
 	observedChanges = 5
-	// observerPause lets the observers send their next request before a change.
-	observerPause = 700 * time.Millisecond
+	// changeInterval lets the observers send their next request before a change.
+	changeInterval = 700 * time.Millisecond
 )
 
 // electionWorkloads are the workloads whose clients are replicas.
@@ -57,7 +57,7 @@ func startCampaigns(ctx context.Context, fail context.CancelCauseFunc, replicas 
 			}
 			elected <- i
 		}()
-		sleep(ctx, joinPeriod/time.Duration(len(replicas)))
+		sleep(ctx, joinDuration/time.Duration(len(replicas)))
 	}
 	return elected
 }
@@ -73,7 +73,7 @@ func measureObservers(ctx context.Context, replicas []replica, resign bool) ([]t
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	elected := startCampaigns(ctx, fail, replicas)
-	seen := make(chan string, len(replicas)*(observedChanges+1))
+	seen := make(chan string, len(replicas)*(observedChanges+1)) // has room for every value
 	for _, r := range replicas {
 		go func() {
 			last := ""
@@ -96,7 +96,7 @@ func measureObservers(ctx context.Context, replicas []replica, resign bool) ([]t
 	awaitObservers(candidateValue(leader))
 	var latencies []time.Duration
 	for change := 0; change < observedChanges && ctx.Err() == nil; change++ {
-		sleep(ctx, observerPause)
+		sleep(ctx, changeInterval)
 		start, value := time.Now(), strconv.Itoa(change)
 		if resign {
 			if err := replicas[leader].resign(ctx); err != nil {
@@ -144,7 +144,7 @@ func (m idleMeter) measure(ctx context.Context, replicas []replica) (idleCost, e
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	elected := startCampaigns(ctx, fail, replicas)
-	sleep(ctx, joinPeriod)
+	sleep(ctx, joinDuration)
 	before, err := m.read()
 	if err != nil {
 		return idleCost{}, err

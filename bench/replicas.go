@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	sidelock "github.com/sidelock/sidelock/client"
@@ -55,7 +56,7 @@ func measureElection(ctx context.Context, cl *cluster, o options, n int) (r resu
 	if idle {
 		meter := idleMeter{voterAddr: cl.apiAddrs[0], voterDir: cl.dataDir(0), remoteAddrs: cl.peerAddrs, nodeCPU: cl.cpuTime}
 		r.Idle, err = meter.measure(ctx, replicas)
-		return r, err
+		return r, errors.Join(err, cl.waitReady(ctx)) // a dead node would look cheap
 	}
 	start := time.Now()
 	latencies, err := measureObservers(ctx, replicas, o.workloadName == "observe-leader")

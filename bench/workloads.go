@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sidelock/sidelock/api"
 	sidelock "github.com/sidelock/sidelock/client"
 )
 
@@ -114,8 +115,12 @@ func getOwnElection(c *client) (time.Duration, error) {
 // addCandidates makes the first client fill the election that all clients read.
 func addCandidates(c *client, _ options, clients int) error {
 	c.electionPrefix = fmt.Sprintf("shared-%d-", clients)
-	for i := 0; i < queriedCandidates && c.number == 0; i++ {
-		status, err := c.do(http.MethodPost, "/v1/elections/"+c.electionPrefix+electionName, "ttl=1h&value="+candidateValue(i))
+	if c.number != 0 {
+		return nil
+	}
+	path := "/v1/elections/" + c.electionPrefix + electionName
+	for i := range queriedCandidates {
+		status, err := c.do(http.MethodPost, path, "ttl=1h&value="+candidateValue(i))
 		if err != nil {
 			return err
 		}
@@ -123,7 +128,12 @@ func addCandidates(c *client, _ options, clients int) error {
 			return fmt.Errorf("campaign: %d %.200s", status, c.responseBody)
 		}
 	}
-	return nil
+	var e api.Election
+	err := getJSON(c.addr, path, &e)
+	if standbys := max(e.StandbyCount, len(e.Standbys)); err == nil && standbys != queriedCandidates-1 {
+		err = fmt.Errorf("the election has %d standbys, want %d", standbys, queriedCandidates-1)
+	}
+	return err
 }
 
 // getSharedElection asks who leads with a plain request, and checks the result.

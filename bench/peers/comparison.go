@@ -121,7 +121,7 @@ func (s *suite) alternate(ctx context.Context, c comparison) ([][]measurement, e
 			if m.Count == 0 {
 				return nil, fmt.Errorf("%s; %s: no request started during the run", c.title, c.contenders[i].title)
 			}
-			fmt.Fprintf(os.Stderr, "%s; round %d; %s: %d operations\n", c.title, round+1, c.contenders[i].title, m.Count)
+			fmt.Fprintf(os.Stderr, "%s; round %d; %s: p50 %.2f ms\n", c.title, round+1, c.contenders[i].title, m.P50)
 			results[i] = append(results[i], m)
 		}
 	}

@@ -49,10 +49,8 @@ func (d *disk) mount(dir string, writeDelay time.Duration) error {
 	if err := errors.Join(os.MkdirAll(dir, 0o700), os.WriteFile(image, nil, 0o600)); err != nil {
 		return err
 	}
-	server := exec.Command("nbdfuse", image, "--socket-activation", "nbdkit", "--exit-with-parent", "--filter=delay",
+	server := uninterruptibleCommand("nbdfuse", image, "--socket-activation", "nbdkit", "--exit-with-parent", "--filter=delay",
 		"memory", "1G", fmt.Sprintf("delay-write=%dms", writeDelay.Milliseconds()))
-	server.Stderr = os.Stderr
-	server.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // it must survive Ctrl-C until ext4 is unmounted
 	if err := server.Start(); err != nil {
 		return err
 	}
@@ -72,7 +70,7 @@ func (d *disk) mount(dir string, writeDelay time.Duration) error {
 		return err
 	}
 	d.undoWith("losetup", "--detach", device)
-	if _, err := runTool("mkfs.ext4", "-E", "nodiscard,assume_storage_prezeroed=1", device); err != nil {
+	if _, err := runTool("mkfs.ext4", "-q", "-E", "nodiscard,assume_storage_prezeroed=1", device); err != nil {
 		return err
 	}
 	if _, err := runTool("mount", device, dir); err != nil {
@@ -96,9 +94,17 @@ func (d *disk) remove() error {
 
 // runTool runs a command and returns its output.
 func runTool(command ...string) (string, error) {
-	out, err := exec.Command(command[0], command[1:]...).CombinedOutput()
+	out, err := uninterruptibleCommand(command...).Output()
 	if err != nil {
-		return "", fmt.Errorf("%v: %w: %s", command, err, out)
+		return "", fmt.Errorf("%v: %w", command, err)
 	}
 	return strings.TrimSpace(string(out)), nil
+}
+
+// uninterruptibleCommand returns a command that Ctrl-C does not reach, so that a disk can always be removed in order.
+func uninterruptibleCommand(command ...string) *exec.Cmd {
+	cmd := exec.Command(command[0], command[1:]...)
+	cmd.Stderr = os.Stderr
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	return cmd
 }

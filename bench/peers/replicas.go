@@ -61,7 +61,7 @@ func (c *cluster) measureElection(ctx context.Context, work string, n int) (m me
 			meter.remoteAddrs = append(meter.remoteAddrs, peerAddr(i), endpoint(i))
 		}
 		m.Idle, err = meter.measure(ctx, replicas)
-		return m, err
+		return m, errors.Join(err, c.waitReady(ctx))
 	}
 	latencies, err := measureObservers(ctx, replicas, work == "observe-leader")
 	if err != nil {
