@@ -1152,8 +1152,9 @@ func (r *logReplay) checkResponse(op *clientOp) error {
 			continue
 		}
 		logged = clientVisibleResult(c.Op, res, op.waits)
-		if len(logged.NewGrants) == 0 { // a sidecar that repeats a renewal keeps the new grants of the earlier attempts
-			logged.NewGrants = want.NewGrants
+		// A sidecar that repeats a renewal keeps the new grants of the earlier attempts.
+		if earlier := len(want.NewGrants) - len(logged.NewGrants); earlier > 0 {
+			logged.NewGrants = slices.Compact(slices.Concat(want.NewGrants[:earlier], logged.NewGrants))
 		}
 		if reflect.DeepEqual(normalizeResult(logged), normalizeResult(want)) {
 			return nil
