@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"regexp"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -144,6 +145,7 @@ func (m idleMeter) measure(ctx context.Context, replicas []replica) (idleCost, e
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	elected := startCampaigns(ctx, fail, replicas)
+	defer runtime.KeepAlive(replicas) // the Go client warns about an unreachable leadership
 	sleep(ctx, joinDuration)
 	before, err := m.read()
 	if err != nil {
