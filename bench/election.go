@@ -74,7 +74,7 @@ func measureObservers(ctx context.Context, replicas []replica, resign bool) ([]t
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	elected := startCampaigns(ctx, fail, replicas)
-	seen := make(chan string, len(replicas)*(observedChanges+1)) // has room for every value
+	seen := make(chan string, len(replicas)*(observedChanges+1)) // large enough for every value
 	for _, r := range replicas {
 		go func() {
 			last := ""
