@@ -91,14 +91,18 @@ func (s *suite) writeObserverReport(ctx context.Context) error {
 // writeIdleElectionReport compares the cost of an election in which nothing happens.
 func (s *suite) writeIdleElectionReport(ctx context.Context) error {
 	const gigabytesPerDay = 24 * 60 * 60 / 1e9 // at one byte per second
-	t := newTable(1, "System and client", "Syncs per voter", "Written per voter", "Traffic between machines", "CPU time of all nodes")
-	for _, c := range []contender{viaGoClient("idle-election"), viaEtcd("idle-election")} {
-		m, err := s.measureOnDisks(ctx, c, scenario{clients: 30, writeDelay: time.Millisecond})
-		if err != nil {
-			return err
+	t := newTable(2, "Replicas", "System and client", "Syncs per voter", "Written per voter", "Traffic between machines",
+		"CPU time of all nodes")
+	for _, replicas := range []int{3, 30} {
+		for _, c := range []contender{viaGoClient("idle-election"), viaEtcd("idle-election")} {
+			m, err := s.measureOnDisks(ctx, c, scenario{clients: replicas, writeDelay: time.Millisecond})
+			if err != nil {
+				return err
+			}
+			t.addRow(fmt.Sprint(replicas), c.title, fmt.Sprintf("%.2f/s", m.Idle.Syncs),
+				formatWithUnit(m.Idle.DiskBytes*gigabytesPerDay, "GB/day"),
+				formatWithUnit(m.Idle.NetworkBytes*gigabytesPerDay, "GB/day"), formatWithUnit(m.Idle.CPUMillis, "ms/s"))
 		}
-		t.addRow(c.title, fmt.Sprintf("%.2f/s", m.Idle.Syncs), formatWithUnit(m.Idle.DiskBytes*gigabytesPerDay, "GB/day"),
-			formatWithUnit(m.Idle.NetworkBytes*gigabytesPerDay, "GB/day"), formatWithUnit(m.Idle.CPUMillis, "ms/s"))
 	}
 	return s.replaceResultsBlock("idle-election", t.String()+meanNote())
 }
