@@ -38,7 +38,7 @@ func (s *suite) measureOnDisks(ctx context.Context, c contender, sc scenario) (m
 }
 
 // disk is a real ext4 file system on an emulated network volume. nbdkit keeps the blocks in memory and delays each
-// write, and nbdfuse presents them as a file for a loop device. Unlike dm-delay, this also works in a container.
+// write, and nbdfuse presents them as a file for a loop device. Unlike dm-delay, this needs no device mapper.
 type disk struct {
 	undo [][]string // for each completed step of mount, the command that reverts it
 }
