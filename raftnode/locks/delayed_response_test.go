@@ -88,6 +88,33 @@ func TestDo_RenewalResponseDelayed_Retries(t *testing.T) {
 	}
 }
 
+// Only the first attempt reports the grant as new, and its response arrives within the safety margin of the TTL. The
+// audit log would miss the grant if the retry's result replaced it.
+func TestDo_RenewalResponseDelayed_KeepsNewGrants(t *testing.T) {
+	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
+		leader, standby := acquireCmd(lease.KindElection, "e", "leader"), acquireCmd(lease.KindElection, "e", "standby")
+		standby.Wait = true
+		for _, c := range []lease.Command{leader, standby, releaseCmd(leader)} {
+			if out, err := s.Do(t.Context(), c); err != nil || out.Code != lease.OK {
+				t.Fatalf("%+v %v", out, err)
+			}
+		}
+		attempts := 0
+		g.beforeResponse = func(*lease.Command) {
+			if attempts++; attempts == 1 {
+				time.Sleep(standby.TTL - time.Millisecond)
+			}
+		}
+		out, err := s.Do(t.Context(), lease.Command{Op: lease.OpRenew, Kind: standby.Kind, Name: standby.Name, Lease: standby.Lease})
+		if err != nil || out.State != lease.ClaimHolding || attempts != 2 {
+			t.Fatalf("got %+v, %v after %d attempts; want the leadership after 2", out, err, attempts)
+		}
+		if len(out.NewGrants) != 1 || out.NewGrants[0].Token != out.Token {
+			t.Errorf("got the new grants %+v, want one with token %d", out.NewGrants, out.Token)
+		}
+	})
+}
+
 // The response arrives when the lock is already free, so a retry would be rejected.
 func TestDo_ForceReleaseResponseDelayed_Succeeds(t *testing.T) {
 	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
