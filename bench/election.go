@@ -63,11 +63,11 @@ func startCampaigns(ctx context.Context, fail context.CancelCauseFunc, replicas 
 	return elected
 }
 
-// measureObservers runs an election that all candidates observe, and returns how long each change took to reach all
-// of them, in ascending order. The leader either resigns or changes its value.
-func measureObservers(ctx context.Context, replicas []replica, resign bool) ([]time.Duration, error) {
+// measureObservers runs an election that all candidates observe. The leader either resigns or changes its value. An
+// operation lasts until a change has reached all candidates, and the pauses between the changes are not measured.
+func measureObservers(ctx context.Context, replicas []replica, resign bool, nodeCPU func() time.Duration) (loadStats, error) {
 	if len(replicas) <= observedChanges {
-		return nil, fmt.Errorf("the workload needs more than %d clients", observedChanges)
+		return loadStats{}, fmt.Errorf("the workload needs more than %d clients", observedChanges)
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
@@ -95,24 +95,29 @@ func measureObservers(ctx context.Context, replicas []replica, resign bool) ([]t
 	}
 	leader := receive(ctx, elected)
 	awaitObservers(candidateValue(leader))
-	var latencies []time.Duration
+	var stats loadStats
 	for change := 0; change < observedChanges && ctx.Err() == nil; change++ {
 		sleep(ctx, changeInterval)
+		nodes, driver := nodeCPU(), ownCPU()
 		start, value := time.Now(), strconv.Itoa(change)
 		if resign {
 			if err := replicas[leader].resign(ctx); err != nil {
-				return nil, err
+				return loadStats{}, err
 			}
 			leader = receive(ctx, elected)
 			value = candidateValue(leader)
 		} else if err := replicas[leader].setValue(ctx, value); err != nil {
-			return nil, err
+			return loadStats{}, err
 		}
 		awaitObservers(value)
-		latencies = append(latencies, time.Since(start))
+		latency := time.Since(start)
+		stats.latencies = append(stats.latencies, latency)
+		stats.elapsed += latency
+		stats.nodeCPU += nodeCPU() - nodes
+		stats.driverCPU += ownCPU() - driver
 	}
-	slices.Sort(latencies)
-	return latencies, context.Cause(ctx)
+	slices.Sort(stats.latencies)
+	return stats, context.Cause(ctx)
 }
 
 // receive returns the next value of c, or the zero value if ctx is done first.

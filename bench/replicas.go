@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"time"
 
 	sidelock "github.com/sidelock/sidelock/client"
 )
@@ -58,9 +57,8 @@ func measureElection(ctx context.Context, cl *cluster, o options, n int) (r resu
 		r.Idle, err = meter.measure(ctx, replicas)
 		return r, errors.Join(err, cl.waitReady(ctx)) // a dead node would look cheap
 	}
-	start := time.Now()
-	latencies, err := measureObservers(ctx, replicas, o.workloadName == "observe-leader")
-	r.Count = len(latencies)
-	r.setStatistics(latencies, 0, 0, time.Since(start))
+	stats, err := measureObservers(ctx, replicas, o.workloadName == "observe-leader", cl.cpuTime)
+	r.Count = len(stats.latencies)
+	r.setStatistics(stats.latencies, stats.nodeCPU, stats.driverCPU, stats.elapsed)
 	return r, err
 }

@@ -218,13 +218,18 @@ func (c *cluster) measureLoad(ctx context.Context, w workload, clients []*client
 		clients: len(clients), rate: sc.rate, warmup: warmupFor(length), duration: length, nodeCPU: c.cpuTime,
 		step: func(i int) (time.Duration, error) { return w.step(ctx, clients[i]) },
 	}.run(ctx)
-	n := len(stats.latencies)
 	if stats.errors > 0 {
 		return measurement{}, fmt.Errorf("%d requests failed, first: %w", stats.errors, stats.firstErr)
 	}
-	if n == 0 {
+	if len(stats.latencies) == 0 {
 		return measurement{}, errors.New("no request started during the run")
 	}
+	return summarize(stats), errors.Join(ctx.Err(), stats.checkDelay(sc.rtt))
+}
+
+// summarize returns the measurement for a run in which at least one operation succeeded.
+func summarize(stats loadStats) measurement {
+	n := len(stats.latencies)
 	return measurement{
 		PerSecond: float64(n) / stats.elapsed.Seconds(),
 		P50:       millis(stats.latencies[n/2]),
@@ -232,7 +237,7 @@ func (c *cluster) measureLoad(ctx context.Context, w workload, clients []*client
 		CPU:       float64(stats.nodeCPU.Microseconds()) / float64(n),
 		ClientCPU: float64(stats.driverCPU.Microseconds()) / float64(n),
 		Count:     n,
-	}, errors.Join(ctx.Err(), stats.checkDelay(sc.rtt))
+	}
 }
 
 func millis(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }

@@ -63,11 +63,11 @@ func (c *cluster) measureElection(ctx context.Context, work string, n int) (m me
 		m.Idle, err = meter.measure(ctx, replicas)
 		return m, errors.Join(err, c.waitReady(ctx))
 	}
-	latencies, err := measureObservers(ctx, replicas, work == "observe-leader")
+	stats, err := measureObservers(ctx, replicas, work == "observe-leader", c.cpuTime)
 	if err != nil {
 		return m, err
 	}
-	return measurement{P50: millis(latencies[len(latencies)/2]), Count: len(latencies)}, nil
+	return summarize(stats), nil
 }
 
 // writeObserverReport compares how long a change of an election takes to reach all of its candidates.
