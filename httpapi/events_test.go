@@ -63,6 +63,9 @@ func nodeWithDeliveries(deliveries ...events.Delivery) *fakeNode {
 	return n
 }
 
+// snapshotWaiters is more than a read lists by default.
+const snapshotWaiters = 12
+
 // snapshotWithLocks returns a state with the given number of held locks, each with the given metadata. One lock has a
 // queue, and one election has a leader.
 func snapshotWithLocks(t *testing.T, locks int, metadata ...lease.MetadataPair) *lease.Snapshot {
@@ -80,7 +83,9 @@ func snapshotWithLocks(t *testing.T, locks int, metadata ...lease.MetadataPair) 
 	for i := range locks {
 		add(lease.Command{Kind: lease.KindLock, Name: fmt.Sprintf("lock-%05d", i), Metadata: metadata})
 	}
-	add(lease.Command{Kind: lease.KindLock, Name: "lock-00000", Wait: true})
+	for range snapshotWaiters {
+		add(lease.Command{Kind: lease.KindLock, Name: "lock-00000", Wait: true})
+	}
 	add(lease.Command{Kind: lease.KindElection, Name: "boss", ClaimValue: "10.0.0.1:80"})
 	s.Apply(913, 1, lease.Entry{Term: 1, Now: 1, WallMicros: wall, Commands: commands})
 	snap := s.Snapshot()
@@ -134,7 +139,7 @@ func wantStateInFrames(t *testing.T, locks int, metadata ...lease.MetadataPair) 
 				break
 			}
 		}
-		if len(names) != locks || !slices.IsSorted(names) || len(slices.Compact(names)) != locks || queued != 1 ||
+		if len(names) != locks || !slices.IsSorted(names) || len(slices.Compact(names)) != locks || queued != snapshotWaiters ||
 			elections != 1 || parts < 2 {
 			t.Errorf("%d names in %d parts, %d waiters, %d elections", len(names), parts, queued, elections)
 		}
