@@ -63,7 +63,7 @@ func nodeWithDeliveries(deliveries ...events.Delivery) *fakeNode {
 	return n
 }
 
-// snapshotWaiters is more than a read lists by default.
+// snapshotWaiters exceeds the five waiters that a read lists by default, so that a truncated queue is noticed.
 const snapshotWaiters = 12
 
 // snapshotWithLocks returns a state with the given number of held locks, each with the given metadata. One lock has a
