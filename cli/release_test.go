@@ -38,7 +38,7 @@ func TestRelease_NoToken_OnlyListsGrants(t *testing.T) {
 	mustContain(t, out.stderr, "nothing was done", "held by web-0 (commit=4f2a job=report) for 8m12s (token 42)", "repeat the command with: --token 42 --message")
 	out = invokeOn(t, s, ExitUsage, "release", "--force", "--kind", "election", "boss", "--message", "x", "--data-dir", dir)
 	mustContain(t, out.stderr, "boss: held by web-0 for 1m (token 48)")
-	s.on("GET /v1/locks/report", 200, reportInLockDelay)
+	s.on("GET /v1/locks/report", 200, reportRevoked)
 	out = invokeOn(t, s, ExitUsage, "release", "--force", "report", "--data-dir", dir)
 	mustContain(t, out.stderr, "\n  report: unavailable for another 9m59s after a forced release of n1 (token 9)",
 		"repeat the command with: --token 9 --message")

@@ -37,7 +37,7 @@ func TestCreateLease_InvalidID_IsRejectedWithExample(t *testing.T) {
 		"batch":                           false,
 		random(40):                        false,
 		"sl_" + random(26):                false,
-		"sl_consul-" + random(36):         false,
+		"sl_other-" + random(36):          false,
 		"sl_explicit-" + random(21):       false,
 		"sl_explicit-" + random(22):       true,
 		"sl_explicit-" + random(52):       true,

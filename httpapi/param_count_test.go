@@ -24,9 +24,8 @@ func TestParams_TooMany_AreRejected(t *testing.T) {
 		s := newSharedSidecar(t, newFakeNode(), 0)
 		s.wantServedAtOnce(victimKey, formRequest("POST", "/v1/locks/team-a", metadata(lease.MaxMetadataPairs)))
 		for name, r := range map[string]*http.Request{
-			"metadata":     formRequest("POST", "/v1/locks/team-a", metadata(lease.MaxMetadataPairs+1)),
-			"form":         formRequest("POST", "/v1/locks/team-a", strings.Repeat("a&", 200)),
-			"Consul query": formRequest("GET", "/v1/kv/team-a?"+strings.Repeat("consistent&", 200), ""),
+			"metadata": formRequest("POST", "/v1/locks/team-a", metadata(lease.MaxMetadataPairs+1)),
+			"form":     formRequest("POST", "/v1/locks/team-a", strings.Repeat("a&", 200)),
 		} {
 			if w := s.do(greedyKey, r); w.Code != http.StatusBadRequest || !namesLimit.Match(w.Body.Bytes()) {
 				t.Errorf("%s: got status %d and %s, want 400 and the limit", name, w.Code, w.Body)

@@ -108,3 +108,9 @@ func startServer(t testing.TB, s *http.Server, l net.Listener) {
 	go func() { defer close(done); _ = s.Serve(l) }()
 	t.Cleanup(func() { _ = s.Close(); <-done })
 }
+
+// synctestClock follows the fake time of a synctest bubble.
+type synctestClock struct{ start time.Time }
+
+func (c synctestClock) Monotonic() time.Duration { return time.Since(c.start) }
+func (c synctestClock) SinceBoot() time.Duration { return time.Since(c.start) }

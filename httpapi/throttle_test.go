@@ -26,7 +26,7 @@ func TestThrottle_ReplicaLags_LimitsRequestsAndBytes(t *testing.T) {
 	}{
 		{"GET", "/v1/locks/team-a", "", 50, 62},
 		{"GET", "/v1/values/team-a%2F0", "", 6, 9},
-		{"PUT", "/v1/kv/team-a/0", strings.Repeat("v", lease.MaxLockValueBytes), 6, 9},
+		{"PUT", "/v1/values/team-a%2F0", "value=" + strings.Repeat("v", lease.MaxLockValueBytes), 6, 9},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			s, _ := newLaggingSidecar(t)
@@ -52,7 +52,6 @@ func TestThrottle_KeyExceedsRate_KeepsItsLocksAndDelaysNoOtherKey(t *testing.T) 
 		for _, method := range []string{"PUT", "DELETE"} {
 			s.wantServedAtOnce(greedyKey, formRequest(method, lock+"?lease=lease-of-the-greedy-key", ""))
 		}
-		s.wantServedAtOnce(greedyKey, formRequest("GET", "/v1/kv/team-a/0?consistent", ""))
 
 		w := s.do(greedyKey, formRequest("GET", lock, ""))
 		_, counted := s.rejected.Load("requests_during_replica_lag team")

@@ -307,7 +307,7 @@ func TestApply_ResourceIndexChanges_EmitsEvent(t *testing.T) {
 	step("a standby leaves", release("e", "b", election))
 }
 
-// A Consul session keeps holding the lock even if the caller's connection was lost.
+// An explicit lease keeps holding the lock even if the caller's connection was lost.
 func TestDetach_ExplicitLease_KeepsGrant(t *testing.T) {
 	r := newFixture(t)
 	r.do(create(explicitLease))

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"strings"
 	"testing"
 	"testing/iotest"
 	"time"
@@ -140,5 +141,17 @@ func TestRestore_ReadError_IsNotReportedAsCorrupt(t *testing.T) {
 		if _, err := Restore(broken); !errors.Is(err, errFull) || errors.Is(err, ErrCorrupt) {
 			t.Errorf("broken at %d: %v", at, err)
 		}
+	}
+}
+
+func TestCheckInvariants_LiveLeaseWithRevokedClaim_IsRejected(t *testing.T) {
+	r := newFixture(t)
+	r.do(create(explicitLease))
+	r.want(r.do(forceRelease("db", r.wantHeld(r.do(acquire("db", explicitLease))).Token)), OK)
+	revived, _ := r.s.leases.Get(id(explicitLease))
+	revived.revokeReason, revived.revokedAt = NotEnded, 0
+	r.s.leases.Set(revived)
+	if err := r.s.CheckInvariants(); err == nil || !strings.Contains(err.Error(), "live lease") {
+		t.Errorf("got %v", err)
 	}
 }

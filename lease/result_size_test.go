@@ -83,10 +83,10 @@ func TestQuery_MaxBytes_ReturnsWholeResultOrOnlyItsIndex(t *testing.T) {
 	for _, queryType := range []QueryType{QueryResource, QueryHistory, QueryList} {
 		q := Query{Type: queryType, Kind: KindLock, Name: "slots", PageSize: MaxListLimit}
 		whole := r.s.Query(q)
-		wantIndex, _ := whole.LastChangeIndex()
 		for q.MaxBytes = 1; q.MaxBytes < whole.Size(); q.MaxBytes++ {
 			got := r.s.Query(q)
-			if index, _ := got.LastChangeIndex(); !got.TooLarge || got.Size() > itemOverheadBytes || index != wantIndex {
+			sameIndex := whole.Resource == nil || got.Resource != nil && got.Resource.Index == whole.Resource.Index
+			if !got.TooLarge || got.Size() > itemOverheadBytes || !sameIndex {
 				t.Fatalf("%+v returned %+v", q, got)
 			}
 		}

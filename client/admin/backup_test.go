@@ -18,7 +18,7 @@ import (
 
 func TestReadBackup_DamagedOrForeignFile_IsRejected(t *testing.T) {
 	want := &admin.Backup{ClusterID: "c<1>", CreatedAt: time.Unix(1e9, 0).UTC(), LastToken: 4711, KeyPrefixes: []string{"web"},
-		Records: []api.BackupRecord{{Name: "a", Value: &api.BackupValue{Data: []byte("\x00\xff"), Flags: "42", Version: 7}}}}
+		Records: []api.BackupRecord{{Name: "a", Value: &api.BackupValue{Data: []byte("\x00\xff"), Version: 7}}}}
 	var buf bytes.Buffer
 	if _, err := want.WriteTo(&buf); err != nil {
 		t.Fatal(err)

@@ -231,7 +231,6 @@ func (kr *Keyring) FindByCertificate(cert *ClientCertificate) (key *Key, release
 	stopWatchingCA := context.AfterFunc(cert.caContext, markStale)
 	bound := *key
 	bound.Context = ctx
-	bound.CertificateExpires = cert.Expires
 	return &bound, func() {
 		expiry.Stop()
 		stopWatchingCA()

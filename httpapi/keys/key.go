@@ -51,8 +51,6 @@ type Key struct {
 	Expires time.Time // zero if the key never expires
 	// Context is canceled when the key expires, or when a new file omits it or changes its permissions.
 	Context context.Context
-	// CertificateExpires is set if the key was found by a client certificate.
-	CertificateExpires time.Time
 
 	maxLeases       *atomic.Uint32 // concurrent leases, shared with all copies; 0 means unlimited
 	hasOtherWriters *atomic.Bool   // whether a key with another name can write; shared with all copies

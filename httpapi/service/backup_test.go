@@ -37,7 +37,7 @@ func TestBackupRecord_JSONRoundTrip_KeepsEveryField(t *testing.T) {
 	latest.State, latest.PreviousSchedule, latest.RetryWindow = lease.RoundStateFailed, "", 0
 	latest.OffSchedule = true
 	for _, data := range []string{"", "\x00\xff"} {
-		want.Value.Data, want.Value.Flags = data, 1<<64-1
+		want.Value.Data = data
 		encoded, err := json.Marshal(toBackupRecord(&lease.ResourceInfo{Name: "job", Backup: &want}))
 		var record api.BackupRecord
 		if err != nil || json.Unmarshal(encoded, &record) != nil {

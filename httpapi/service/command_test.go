@@ -20,10 +20,9 @@ func TestPropose_KeyMissingVerb_SubmitsNothing(t *testing.T) {
 		{keys.Read | keys.Admin, lease.Command{Op: lease.OpRelease}},
 		{keys.Read | keys.Write, lease.Command{Op: lease.OpConfigure}},
 		{keys.Read | keys.Write, lease.Command{Op: lease.OpForceRelease, Token: 5}},
-		{keys.Read | keys.Admin, lease.Command{Op: lease.OpForceRelease, Token: 5, Lease: "of-the-holder"}},
 	} {
 		call := &Call{Caller: Caller{Key: &keys.Key{Context: t.Context(), Verbs: c.has}}}
-		_, err := new(Service).Propose(t.Context(), call, c.command, 0)
+		_, err := new(Service).propose(t.Context(), call, c.command, 0)
 		rejected, ok := errors.AsType[*raftnode.Error](err)
 		if !ok || rejected.Code != api.CodeForbidden || call.Proposed {
 			t.Errorf("operation %d with %s: %v", c.command.Op, c.has, err)

@@ -27,7 +27,7 @@ func (s *Service) queryPage(ctx context.Context, call *Call, in *ListRequest, qu
 	if p != nil {
 		return page, p
 	}
-	err := s.Read(ctx, call, func(run locks.QueryFunc) (err error) {
+	err := s.read(ctx, call, func(run locks.QueryFunc) (err error) {
 		page, err = assemblePage(ctx, call, in, run, query, spans)
 		return err
 	})

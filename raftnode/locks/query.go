@@ -24,7 +24,6 @@ const (
 type ReadInfo struct {
 	Index     uint64        // log index of the state
 	Staleness time.Duration // Local only: time since this node was last caught up
-	SentAt    time.Duration // Linearizable only: when the query was sent, in boot time
 }
 
 // QueryFunc is the signature of [Service.Query].
@@ -44,10 +43,9 @@ func (s *Service) Query(ctx context.Context, q lease.Query, c Consistency) (leas
 	t := retrier{service: s}
 	for {
 		changed := s.cfg.State.LeaderChanged()
-		sentAt := s.cfg.BootTime()
 		a, err := s.cfg.State.ReadLinearizable(ctx, q)
 		if err == nil {
-			return a, ReadInfo{Index: a.Index, SentAt: sentAt}, nil
+			return a, ReadInfo{Index: a.Index}, nil
 		}
 		if ctx.Err() != nil || errors.Is(err, replica.ErrQueueFull) && budget.ClassFrom(ctx) == budget.Ordinary {
 			return lease.QueryResult{}, ReadInfo{}, t.toCallerError(err)
@@ -66,8 +64,7 @@ func (s *Service) VerifyLeader(ctx context.Context) error {
 }
 
 // BlockingQuery is like Query, but first waits for the queried data to change, for at most the given duration. The
-// after parameter is a log index, and only changes at a higher index count. q must select either a single resource or
-// all locks that have values.
+// after parameter is a log index, and only changes at a higher index count. q must select a single resource.
 //
 // A linearizable query returns immediately if that index is higher than the cluster's current one. Such an index must
 // come from an earlier cluster that this one has replaced.
@@ -82,8 +79,8 @@ func (s *Service) BlockingQuery(ctx context.Context, q lease.Query, c Consistenc
 		// A linearizable read reflects every index that this cluster has committed, so a higher index must come from
 		// another cluster.
 		foreign := c == Linearizable && after > info.Index
-		last, watchable := a.LastChangeIndex()
-		if err != nil || timedOut || !watchable || foreign || replica.ResourceChangedSince(last, info.Index, after) {
+		if err != nil || timedOut || foreign || a.Resource == nil ||
+			replica.ResourceChangedSince(a.Resource.Index, info.Index, after) {
 			return a, info, err
 		}
 		w := replica.Watch{

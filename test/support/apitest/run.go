@@ -23,7 +23,6 @@ type Case struct {
 	RawRequest string // the bytes sent
 	WantStatus int
 	WantCode   string // problem code; empty on success or if net/http rejects the request
-	WantBody   string // entire body, for the Consul API, which has no codes
 	HalfClose  bool   // half-close the connection after sending Raw
 }
 
@@ -76,12 +75,9 @@ func runCase(t *testing.T, dial DialFunc, c Case, check *openapicheck.Checker) {
 	if got := problemCode(resp, body); got != c.WantCode {
 		t.Fatalf("code %q, want %q: %s", got, c.WantCode, body)
 	}
-	if c.WantBody != "" && string(body) != c.WantBody+"\n" {
-		t.Fatalf("%q, want %q", body, c.WantBody)
-	}
 	checkResponseInvariants(t, resp, body)
 	u, err := url.Parse(target)
-	if check == nil || err != nil || c.WantCode == "" && c.WantBody == "" {
+	if check == nil || err != nil || c.WantCode == "" {
 		return // not covered by the OpenAPI spec
 	}
 	check.Validate(t, &http.Request{Method: method, URL: u, Header: http.Header{}}, resp)
