@@ -333,7 +333,7 @@ func TestLock_RetryAfter_IsHonored(t *testing.T) {
 // A job that starts during an outage must not shift the time at which the next round becomes overdue.
 func TestLock_RoundAfterOutage_KeepsNextDueTime(t *testing.T) {
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
-		a := s.startLock(s.newClient(), LockOptions{Round: "mon", NextRunIn: 24 * time.Hour})
+		a := s.startLock(s.newClient(), LockOptions{Round: RoundOptions{Name: "mon", NextRunIn: 24 * time.Hour}})
 		due := time.Now().Add(24 * time.Hour)
 		for range 200 {
 			s.Expect("POST /v1/locks/nightly/hold").Reject(503, "no_quorum")
@@ -450,9 +450,12 @@ func TestDuration_WithoutUnit_ErrorSuggestsSeconds(t *testing.T) {
 		c := s.newClient()
 		s.Down.Store(true)
 		for name, ask := range map[string]func() error{
-			"the TTL of a lock":     func() error { _, err := c.TryLock(background, "a", LockOptions{TTL: 60}); return err },
-			"Grace":                 func() error { _, err := c.TryLock(background, "a", LockOptions{Grace: 60}); return err },
-			"NextRunIn":             func() error { _, err := c.TryLock(background, "a", LockOptions{NextRunIn: 60}); return err },
+			"the TTL of a lock": func() error { _, err := c.TryLock(background, "a", LockOptions{TTL: 60}); return err },
+			"Grace":             func() error { _, err := c.TryLock(background, "a", LockOptions{Grace: 60}); return err },
+			"NextRunIn": func() error {
+				_, err := c.TryLock(background, "a", LockOptions{Round: RoundOptions{NextRunIn: 60}})
+				return err
+			},
 			"the TTL of a campaign": func() error { _, err := c.Campaign(background, "a", "", LeaseOptions{TTL: 60}); return err },
 			"WithRetryTimeout":      func() error { _, err := New("", WithRetryTimeout(60)); return err },
 		} {

@@ -42,23 +42,23 @@ func TestClienttest_RespondsLikeRealSidecar(t *testing.T) {
 	}
 	for name, o := range map[string]client.LockOptions{
 		"negative limit":                  {Limit: -2},
-		"negative attempts":               {Round: "monday", MaxAttempts: -1},
-		"negative start delay":            {Round: "monday", StartDelay: -time.Second},
-		"next run in the past":            {Round: "monday", NextRunIn: -time.Second},
-		"round with limit of one":         {Round: "monday", Limit: 1},
-		"round on semaphore":              {Round: "monday", Limit: 2},
-		"round on shared lock":            {Round: "monday", Limit: client.NoLimit},
-		"retry window without schedule":   {Round: "monday", RetryWindow: time.Minute},
-		"attempts without round":          {MaxAttempts: 3},
-		"rerun without round":             {Rerun: true},
-		"job without round":               {Job: "report"},
-		"schedule without round":          {Schedule: "daily"},
-		"previous schedule without round": {PreviousSchedule: "daily"},
-		"next run without round":          {NextRunIn: time.Hour},
-		"start delay without round":       {StartDelay: time.Second},
+		"negative attempts":               {Round: client.RoundOptions{Name: "monday", MaxAttempts: -1}},
+		"negative start delay":            {Round: client.RoundOptions{Name: "monday", StartDelay: -time.Second}},
+		"next run in the past":            {Round: client.RoundOptions{Name: "monday", NextRunIn: -time.Second}},
+		"round with limit of one":         {Round: client.RoundOptions{Name: "monday"}, Limit: 1},
+		"round on semaphore":              {Round: client.RoundOptions{Name: "monday"}, Limit: 2},
+		"round on shared lock":            {Round: client.RoundOptions{Name: "monday"}, Limit: client.NoLimit},
+		"retry window without schedule":   {Round: client.RoundOptions{Name: "monday", RetryWindow: time.Minute}},
+		"attempts without round":          {Round: client.RoundOptions{MaxAttempts: 3}},
+		"rerun without round":             {Round: client.RoundOptions{Rerun: true}},
+		"job without round":               {Round: client.RoundOptions{Job: "report"}},
+		"schedule without round":          {Round: client.RoundOptions{Schedule: "daily"}},
+		"previous schedule without round": {Round: client.RoundOptions{PreviousSchedule: "daily"}},
+		"next run without round":          {Round: client.RoundOptions{NextRunIn: time.Hour}},
+		"start delay without round":       {Round: client.RoundOptions{StartDelay: time.Second}},
 		"non-ASCII owner":                 {Owner: "café 1"},
 		"newline in owner":                {Owner: "web-0\n"},
-		"newline in round":                {Round: "monday\n"},
+		"newline in round":                {Round: client.RoundOptions{Name: "monday\n"}},
 		"newline in metadata":             {Metadata: map[string]string{"commit": "abc\n"}},
 		"empty metadata key":              {Metadata: map[string]string{"": "abc"}},
 	} {
@@ -77,7 +77,7 @@ func TestClienttest_RespondsLikeRealSidecar(t *testing.T) {
 	})
 
 	hold := func(t *testing.T, c *client.Client, name, round string) *client.Lock {
-		l, err := c.TryLock(t.Context(), name, client.LockOptions{Round: round, TTL: time.Hour})
+		l, err := c.TryLock(t.Context(), name, client.LockOptions{Round: client.RoundOptions{Name: round}, TTL: time.Hour})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -88,7 +88,7 @@ func TestClienttest_RespondsLikeRealSidecar(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer hold(t, c, t.Name(), "tuesday").Release(t.Context())
-		return lockScenario(client.LockOptions{Round: "monday"})(t, c)
+		return lockScenario(client.LockOptions{Round: client.RoundOptions{Name: "monday"}})(t, c)
 	})
 	compare("second of two locks is held", func(t *testing.T, c *client.Client) error {
 		defer hold(t, c, t.Name()+"b", "").Release(t.Context())
@@ -120,13 +120,13 @@ func limitScenarios(excess int) map[string]parityScenario {
 		"owner":              {Owner: text(lease.MaxOwnerLen)},
 		"metadata keys":      {Metadata: metadata},
 		"metadata size":      {Metadata: map[string]string{"k": text(lease.MaxMetadataBytes - 1)}},
-		"round":              {Round: text(lease.MaxRoundNameLen)},
-		"attempts":           {Round: "monday", MaxAttempts: lease.MaxRoundAttempts + excess},
-		"job":                {Round: "monday", Job: text(lease.MaxJobLen)},
-		"schedule":           {Round: "monday", Schedule: text(lease.MaxScheduleLen)},
-		"previous schedule":  {Round: "monday", PreviousSchedule: text(lease.MaxScheduleLen)},
-		"short retry window": {Round: "monday", Schedule: "daily", RetryWindow: time.Second - extraTime},
-		"long retry window":  {Round: "monday", Schedule: "daily", RetryWindow: lease.RoundHistoryTTL + extraTime},
+		"round":              {Round: client.RoundOptions{Name: text(lease.MaxRoundNameLen)}},
+		"attempts":           {Round: client.RoundOptions{Name: "monday", MaxAttempts: lease.MaxRoundAttempts + excess}},
+		"job":                {Round: client.RoundOptions{Name: "monday", Job: text(lease.MaxJobLen)}},
+		"schedule":           {Round: client.RoundOptions{Name: "monday", Schedule: text(lease.MaxScheduleLen)}},
+		"previous schedule":  {Round: client.RoundOptions{Name: "monday", PreviousSchedule: text(lease.MaxScheduleLen)}},
+		"short retry window": {Round: client.RoundOptions{Name: "monday", Schedule: "daily", RetryWindow: time.Second - extraTime}},
+		"long retry window":  {Round: client.RoundOptions{Name: "monday", Schedule: "daily", RetryWindow: lease.RoundHistoryTTL + extraTime}},
 	} {
 		scenarios[name] = lockScenario(o)
 	}

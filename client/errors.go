@@ -29,7 +29,7 @@ var (
 	// failed or lost the lock. The corresponding API error code is round_failed.
 	ErrRoundFailed = errors.New("round has failed")
 	// ErrRoundConflict indicates that the request conflicts with the lock's rounds, so the job was not run and must not
-	// be assumed to be done. See [LockOptions].Job, Schedule, RetryWindow and Rerun for the causes. The corresponding
+	// be assumed to be done. See [RoundOptions].Job, Schedule, RetryWindow and Rerun for the causes. The corresponding
 	// API error code is round_conflict.
 	ErrRoundConflict = errors.New("conflicts with the lock's rounds")
 	// ErrLost indicates that the lock or leadership is no longer held, so the caller must stop its work. It matches

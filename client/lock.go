@@ -30,36 +30,6 @@ type LockOptions struct {
 	// [NoLimit] acquires the lock in shared mode: any number of holders that also use NoLimit can hold it together.
 	Limit int
 
-	// Round identifies one scheduled run of a recurring job, such as "2026-12-22". Once a holder has marked the round
-	// as done with [Lock.ReleaseWithExitCode], the lock is not granted for that round again. Calls for the round then
-	// fail with [ErrRoundDone], including those that are already waiting. The cluster retains the last 16 rounds of a
-	// lock for 400 days.
-	//
-	// Beta: rounds, and the fields from Round to Rerun, may change in a minor release.
-	Round       string
-	MaxAttempts int           // how many times the round may be attempted; zero means 1
-	NextRunIn   time.Duration // time until the next round is due; used only for display and alerts
-	// Job identifies the work that is done in the round, in up to 64 bytes, and is stored with it. A call for the same
-	// round with another Job fails with [ErrRoundConflict], even with Rerun. A later round may have any Job. This detects
-	// two jobs that share a lock and a schedule. An empty Job matches every job.
-	Job string
-	// Schedule describes when the job runs, in any notation of up to 320 bytes, and is stored with the round. From then
-	// on, a call for that lock with another Schedule fails with [ErrRoundConflict]. So does a call without one, unless
-	// it names a round that the lock has already had. This detects two jobs that share a lock.
-	Schedule string
-	// PreviousSchedule allows Schedule to replace this schedule. If the requested round is due less than half a period
-	// after the last round of the previous schedule, it counts as that round and is not run again.
-	PreviousSchedule string
-	// StartDelay is the time since the round was due. The next round is expected to start about as late.
-	StartDelay time.Duration
-	// RetryWindow is how long after completing a round the same host gets [ErrRoundDone] for it. Later, it gets
-	// [ErrRoundConflict]. The host is the Owner without a ":PID" suffix. RetryWindow requires Schedule and StartDelay.
-	// Zero means no limit.
-	RetryWindow time.Duration
-	// Rerun allows another attempt at the lock's latest round if it failed or was lost, regardless of MaxAttempts.
-	// Without Schedule, it fails with [ErrRoundConflict] if the lock has had no such round.
-	Rerun bool
-
 	// TTL is how long the lock remains held after the holder's machine fails. It must be between 1 s and 24 h; zero
 	// means 15 s. The sidecar renews the lock for as long as the program is running, even if it hangs, so TTL does
 	// not limit the duration of the work; MaxHold does. The lock survives a sidecar outage that is shorter than
@@ -91,6 +61,11 @@ type LockOptions struct {
 	// OnJeopardy is called when the sidecar cannot renew the lock and less than half of the TTL remains. validFor is
 	// the time until the lock's context is canceled. OnJeopardy is not called after Release.
 	OnJeopardy func(validFor time.Duration, reason string)
+
+	// Round acquires the lock for one run of a scheduled job. The zero value requests an ordinary lock.
+	//
+	// Beta: rounds may change in a minor release.
+	Round RoundOptions
 }
 
 // LeaseOptions configures [Client.LockAll] and [Client.Campaign]. Except for Priority, each field has the same meaning
@@ -127,12 +102,11 @@ func (o *LeaseOptions) params(owner string) url.Values {
 // leaseOptionsAndParams splits o in two. It returns the fields that [LeaseOptions] also has as a LeaseOptions, and the
 // other fields as HTTP API parameters.
 func (o *LockOptions) leaseOptionsAndParams() (LeaseOptions, url.Values) {
-	form := buildParams("limit", o.Limit, "round", o.Round, "max_attempts", o.MaxAttempts, "next_run_in", o.NextRunIn,
-		"schedule", o.Schedule, "previous_schedule", o.PreviousSchedule, "start_delay", o.StartDelay,
-		"retry_window", o.RetryWindow, "rerun", o.Rerun, "job", o.Job)
+	form := o.Round.params()
 	if o.Limit == NoLimit {
-		form.Del("limit")
 		form.Set("mode", "shared")
+	} else if o.Limit != 0 {
+		form.Set("limit", strconv.Itoa(o.Limit))
 	}
 	return LeaseOptions{
 		TTL:        o.TTL,
@@ -154,7 +128,8 @@ func defaultGrace(ttl time.Duration) time.Duration { return max(50*time.Millisec
 type Lock struct{ *handle }
 
 // ReleaseNotStarted is like Release, but also reports that the work never started, for example because a program could
-// not be executed. If the lock was acquired for a round, this attempt does not count toward MaxAttempts.
+// not be executed. If the lock was acquired for a round, this attempt does not count toward
+// [RoundOptions].MaxAttempts.
 func (l *Lock) ReleaseNotStarted(ctx context.Context) error {
 	return l.releaseWithParams(ctx, notStartedParams)
 }
@@ -207,7 +182,9 @@ func (c *Client) TryLock(ctx context.Context, name string, o LockOptions) (*Lock
 }
 
 func (c *Client) lock(ctx context.Context, name string, o LockOptions, noWait bool) (*Lock, error) {
-	if msg := cmp.Or(missingUnitMessage("NextRunIn", o.NextRunIn), missingUnitMessage("RetryWindow", o.RetryWindow)); msg != "" {
+	msg := cmp.Or(missingUnitMessage("Round.NextRunIn", o.Round.NextRunIn),
+		missingUnitMessage("Round.RetryWindow", o.Round.RetryWindow))
+	if msg != "" {
 		return nil, newInvalidError("acquire lock "+name, api.CodeInvalidRound, msg)
 	}
 	options, form := o.leaseOptionsAndParams()
@@ -232,7 +209,7 @@ func (c *Client) With(
 	}
 	exitCode := uint8(1)
 	defer func() { // runs even if f panics
-		if o.Round != "" {
+		if o.Round.Name != "" {
 			if releaseErr := l.ReleaseWithExitCode(ctx, exitCode); releaseErr != nil {
 				err = errors.Join(err, releaseErr)
 			}

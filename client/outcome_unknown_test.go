@@ -94,7 +94,7 @@ func TestLock_DeadlinePassed_KeepsLeaseUntilRelease(t *testing.T) {
 // report that no work ran under it, and it must do so before the caller exits.
 func TestLock_CanceledWithGrantInFlight_ReleasesAsNotStarted(t *testing.T) {
 	wait := func(ctx context.Context, c *Client) error {
-		_, err := c.Lock(ctx, "nightly", LockOptions{Round: "tonight"})
+		_, err := c.Lock(ctx, "nightly", LockOptions{Round: RoundOptions{Name: "tonight"}})
 		return err
 	}
 	noRound := func(ctx context.Context, c *Client) error {
@@ -102,7 +102,7 @@ func TestLock_CanceledWithGrantInFlight_ReleasesAsNotStarted(t *testing.T) {
 		return err
 	}
 	try := func(ctx context.Context, c *Client) error {
-		_, err := c.TryLock(ctx, "nightly", LockOptions{Round: "tonight"})
+		_, err := c.TryLock(ctx, "nightly", LockOptions{Round: RoundOptions{Name: "tonight"}})
 		return err
 	}
 	for name, tc := range map[string]struct {

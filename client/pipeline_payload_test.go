@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"maps"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -11,20 +12,9 @@ import (
 // A Client sends its acquires through a pipeline, so an option that [LockOptions.leaseOptionsAndParams] or
 // [request.pipelinePayload] does not copy would be dropped silently.
 func TestPipelinePayload_IncludesEveryOption(t *testing.T) {
-	o, sent := LockOptions{Metadata: map[string]string{"k": "v"}}, []string{}
-	for field, v := range reflect.ValueOf(&o).Elem().Fields() {
-		switch {
-		case v.Kind() == reflect.Func, field.Name == "Grace": // client-side only
-			continue
-		case v.Kind() == reflect.Bool:
-			v.SetBool(true)
-		case v.CanInt():
-			v.SetInt(60e9)
-		case v.Kind() == reflect.String:
-			v.SetString("x")
-		}
-		sent = append(sent, strings.ToLower(field.Name))
-	}
+	o := LockOptions{Metadata: map[string]string{"k": "v"}}
+	sent := setEveryOption(reflect.ValueOf(&o).Elem())
+	sent[slices.Index(sent, "name")] = "round" // the parameter for Round.Name
 	rest, form := o.leaseOptionsAndParams()
 	maps.Copy(form, rest.params(""))
 	r := newHoldRequest(KindLock, []string{"a"}, form)
@@ -37,4 +27,26 @@ func TestPipelinePayload_IncludesEveryOption(t *testing.T) {
 			t.Errorf("%s is missing in %s", name, raw)
 		}
 	}
+}
+
+// setEveryOption sets the scalar fields of a struct and of those nested in it. It returns the lowercase names of the
+// fields that the sidecar must receive.
+func setEveryOption(options reflect.Value) (sent []string) {
+	for field, v := range options.Fields() {
+		switch {
+		case v.Kind() == reflect.Func, field.Name == "Grace": // client-side only
+			continue
+		case v.Kind() == reflect.Struct:
+			sent = append(sent, setEveryOption(v)...)
+			continue
+		case v.Kind() == reflect.Bool:
+			v.SetBool(true)
+		case v.CanInt():
+			v.SetInt(60e9)
+		case v.Kind() == reflect.String:
+			v.SetString("x")
+		}
+		sent = append(sent, strings.ToLower(field.Name))
+	}
+	return sent
 }

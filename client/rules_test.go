@@ -51,7 +51,7 @@ func TestWith_RoundResultRejected_ReturnsError(t *testing.T) {
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		c, done := s.newClient(), make(chan error)
 		go func() {
-			done <- c.With(background, "nightly", LockOptions{Round: "monday"}, func(context.Context, *Lock) error { return nil })
+			done <- c.With(background, "nightly", LockOptions{Round: RoundOptions{Name: "monday"}}, func(context.Context, *Lock) error { return nil })
 		}()
 		s.Expect("POST /v1/locks/nightly/hold").SendHeld(7, 15000)
 		s.Expect("DELETE /v1/locks/nightly").Reject(403, "forbidden")
@@ -104,7 +104,7 @@ func TestLock_OversizedOptions_NameTheLimit(t *testing.T) {
 			lease.MaxOwnerLen:      {Owner: strings.Repeat("x", lease.MaxOwnerLen+1)},
 			lease.MaxMetadataPairs: {Metadata: manyKeys},
 			lease.MaxMetadataBytes: {Metadata: map[string]string{"k": strings.Repeat("x", lease.MaxMetadataBytes)}},
-			16 << 10:               {Job: strings.Repeat("\x00", 3000)},
+			16 << 10:               {Round: RoundOptions{Job: strings.Repeat("\x00", 3000)}},
 		} {
 			_, err := s.startLock(s.newClient(), o).result(t)
 			if !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), fmt.Sprint(limit)) {
@@ -119,7 +119,7 @@ func TestWith_EnclosingLockLost_DoesNotCompleteRound(t *testing.T) {
 		enclosing, lose := context.WithCancelCause(background)
 		c, done := s.newClient(), make(chan error)
 		go func() {
-			done <- c.With(enclosing, "nightly", LockOptions{Round: "monday"}, func(ctx context.Context, _ *Lock) error {
+			done <- c.With(enclosing, "nightly", LockOptions{Round: RoundOptions{Name: "monday"}}, func(ctx context.Context, _ *Lock) error {
 				lose(&LostError{Name: "outer", Reason: reasonExpired})
 				<-ctx.Done()
 				return nil

@@ -181,7 +181,7 @@ func TestSidecar_MultiLockAndLimits_MatchRealCluster(t *testing.T) {
 func TestSidecar_Round_RunsUntilDone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := clienttest.New(t).Client()
-		tonight := client.LockOptions{Round: "2026-12-22", MaxAttempts: 2}
+		tonight := client.LockOptions{Round: client.RoundOptions{Name: "2026-12-22", MaxAttempts: 2}}
 		for _, code := range []uint8{1, 0} {
 			l, err := c.Lock(t.Context(), "report", tonight)
 			if err != nil {
@@ -202,25 +202,25 @@ func TestSidecar_RoundWithSchedule_DetectsConflicts(t *testing.T) {
 		c := clienttest.New(t).Client()
 		const day = 24 * time.Hour
 		for i, step := range []struct {
-			options  client.LockOptions
+			round    client.RoundOptions
 			exitCode uint8
 			want     error
 		}{
-			{client.LockOptions{Round: "mon", Schedule: "daily"}, 1, nil},
-			{client.LockOptions{Round: "mon", Schedule: "weekly"}, 0, client.ErrRoundConflict},
-			{client.LockOptions{Round: "other"}, 0, client.ErrRoundConflict},
-			{client.LockOptions{Round: "mon"}, 0, client.ErrRoundFailed},
-			{client.LockOptions{Round: "mon", Rerun: true, NextRunIn: day}, 0, nil},
-			{client.LockOptions{Round: "mon", Schedule: "daily", RetryWindow: time.Hour}, 0, client.ErrRoundDone},
-			{client.LockOptions{Round: "mon", Schedule: "daily", RetryWindow: time.Hour, StartDelay: 2 * time.Hour}, 0, client.ErrRoundDone}, // it was rerun
-			{client.LockOptions{Round: "moved", Schedule: "later", PreviousSchedule: "daily", NextRunIn: day}, 0, client.ErrRoundDone},
-			{client.LockOptions{Round: "tue", Schedule: "later", Job: "v1"}, 0, nil},
-			{client.LockOptions{Round: "tue", Schedule: "later", RetryWindow: time.Hour, StartDelay: 2 * time.Hour}, 0, client.ErrRoundConflict},
-			{client.LockOptions{Round: "tue", Schedule: "later", Job: "v1"}, 0, client.ErrRoundDone},
-			{client.LockOptions{Round: "tue", Schedule: "later", Job: "v2"}, 0, client.ErrRoundConflict},
-			{client.LockOptions{Round: "wed", Schedule: "later", Job: "v2"}, 0, nil},
+			{client.RoundOptions{Name: "mon", Schedule: "daily"}, 1, nil},
+			{client.RoundOptions{Name: "mon", Schedule: "weekly"}, 0, client.ErrRoundConflict},
+			{client.RoundOptions{Name: "other"}, 0, client.ErrRoundConflict},
+			{client.RoundOptions{Name: "mon"}, 0, client.ErrRoundFailed},
+			{client.RoundOptions{Name: "mon", Rerun: true, NextRunIn: day}, 0, nil},
+			{client.RoundOptions{Name: "mon", Schedule: "daily", RetryWindow: time.Hour}, 0, client.ErrRoundDone},
+			{client.RoundOptions{Name: "mon", Schedule: "daily", RetryWindow: time.Hour, StartDelay: 2 * time.Hour}, 0, client.ErrRoundDone}, // it was rerun
+			{client.RoundOptions{Name: "moved", Schedule: "later", PreviousSchedule: "daily", NextRunIn: day}, 0, client.ErrRoundDone},
+			{client.RoundOptions{Name: "tue", Schedule: "later", Job: "v1"}, 0, nil},
+			{client.RoundOptions{Name: "tue", Schedule: "later", RetryWindow: time.Hour, StartDelay: 2 * time.Hour}, 0, client.ErrRoundConflict},
+			{client.RoundOptions{Name: "tue", Schedule: "later", Job: "v1"}, 0, client.ErrRoundDone},
+			{client.RoundOptions{Name: "tue", Schedule: "later", Job: "v2"}, 0, client.ErrRoundConflict},
+			{client.RoundOptions{Name: "wed", Schedule: "later", Job: "v2"}, 0, nil},
 		} {
-			l, err := c.Lock(t.Context(), "report", step.options)
+			l, err := c.Lock(t.Context(), "report", client.LockOptions{Round: step.round})
 			if err == nil {
 				err = l.ReleaseWithExitCode(t.Context(), step.exitCode)
 			}

@@ -97,10 +97,10 @@ func exerciseAPI(t *testing.T, n *testcluster.Node, r *recorder) {
 		must(err)
 		must(lock.Release(ctx))
 		must(<-waited)
-		lock, err = c.Lock(ctx, kind, client.LockOptions{Round: "monday", NextRunIn: 24 * time.Hour})
+		lock, err = c.Lock(ctx, kind, client.LockOptions{Round: client.RoundOptions{Name: "monday", NextRunIn: 24 * time.Hour}})
 		must(err)
 		must(lock.ReleaseWithExitCode(ctx, 0))
-		if _, err := other.Lock(ctx, kind, client.LockOptions{Round: "monday"}); !errors.Is(err, client.ErrRoundDone) {
+		if _, err := other.Lock(ctx, kind, client.LockOptions{Round: client.RoundOptions{Name: "monday"}}); !errors.Is(err, client.ErrRoundDone) {
 			t.Fatal(err)
 		}
 		lock, err = c.LockAll(ctx, []string{kind + ".a", kind + ".b"}, client.LeaseOptions{})

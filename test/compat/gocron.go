@@ -46,7 +46,7 @@ type JobLocker struct{ Client *client.Client }
 // for this minute.
 func (l JobLocker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
 	minute := time.Now().Round(time.Minute).UTC().Format(time.RFC3339)
-	lock, err := l.Client.TryLock(ctx, "jobs."+job, client.LockOptions{Round: minute})
+	lock, err := l.Client.TryLock(ctx, "jobs."+job, client.LockOptions{Round: client.RoundOptions{Name: minute}})
 	if err != nil {
 		return nil, err
 	}

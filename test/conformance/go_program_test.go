@@ -136,10 +136,10 @@ func (t *task) leaseOptions(ttl time.Duration) client.LeaseOptions {
 
 func (t *task) lockOptions(ttl time.Duration) client.LockOptions {
 	lease := t.leaseOptions(ttl)
-	o := client.LockOptions{TTL: ttl, MaxSilence: lease.MaxSilence, MaxHold: lease.MaxHold, Round: t.options["round"],
-		Job: t.options["job"], Metadata: lease.Metadata}
+	o := client.LockOptions{TTL: ttl, MaxSilence: lease.MaxSilence, MaxHold: lease.MaxHold, Metadata: lease.Metadata,
+		Round: client.RoundOptions{Name: t.options["round"], Job: t.options["job"]}}
 	o.Limit, _ = strconv.Atoi(t.options["limit"]) // zero if the option is not set
-	o.MaxAttempts, _ = strconv.Atoi(t.options["max_attempts"])
+	o.Round.MaxAttempts, _ = strconv.Atoi(t.options["max_attempts"])
 	if t.options["shared"] == "true" {
 		o.Limit = client.NoLimit
 	}
