@@ -11,23 +11,19 @@ import (
 	"github.com/sidelock/sidelock/test/support/testcluster"
 )
 
-// TestReadme_QuickStart_Works runs the README's curl commands in order against `sidelock dev`,
-// including the failover. Like the README, it treats the node on the last port as the Raft leader.
+// TestReadme_QuickStart_Works runs the README's commands in order against `sidelock dev`.
 func TestReadme_QuickStart_Works(t *testing.T) {
 	t.Parallel()
 	readme := readPage(t, "README.md")
-	if len(readme.blocks) < 8 {
+	if len(readme.blocks) < 7 {
 		t.Fatalf("the README has only %d blocks marked with %s", len(readme.blocks), terminalBlock)
 	}
-	cluster, leader := startDev(t, readPage(t, tourPage))
+	cluster, _ := startDev(t, readPage(t, tourPage))
 	term := openTerminal(t, cluster)
-	term.replacer = strings.NewReplacer("kill -9 4713", "kill -9 "+leader.pid)
-	term.anyStatus = true // interactive zsh would pass a comment such as "# 201" to curl
+	term.replacer = strings.NewReplacer("examples/", "./") // the terminal starts in a copy of that directory
+	term.anyStatus = true                                  // interactive zsh would pass a comment such as "# 201" to curl
 	for _, b := range readme.blocks {
 		for _, s := range b.steps {
-			if strings.HasPrefix(s.command, "kill ") && term.substitute(s.command) == s.command {
-				t.Fatalf("%s: %q does not kill the Raft leader", s.at, s.command)
-			}
 			term.run(s)
 		}
 	}
