@@ -20,10 +20,9 @@ import (
 type leaseResponse struct {
 	status              int
 	Code, Detail, Lease string
-	ID                  string // of a Consul session
 }
 
-// callAPI sends a request of the form "METHOD TARGET[ BODY]", and decodes the first JSON object of the response, if any.
+// callAPI sends a request of the form "METHOD TARGET[ BODY]", and decodes the first JSON object of the response.
 func (tc *testCluster) callAPI(h *testHost, request string) leaseResponse {
 	tc.t.Helper()
 	words := append(strings.Fields(request), "")
@@ -44,7 +43,9 @@ func (tc *testCluster) callAPI(h *testHost, request string) leaseResponse {
 	}
 	defer resp.Body.Close()
 	got := leaseResponse{status: resp.StatusCode}
-	_ = json.NewDecoder(resp.Body).Decode(&got) // the Consul API also responds with text
+	if err := json.NewDecoder(resp.Body).Decode(&got); err != nil {
+		tc.t.Fatalf("%s: %v", request, err)
+	}
 	return got
 }
 
@@ -87,8 +88,6 @@ func TestAcquire_ForgottenExplicitLease_IsNotRevived(t *testing.T) {
 					tc.wantStatus(h, 201, "POST /v1/locks/first?mode=shared&lease="+id)
 					ids = append(ids, id)
 				}
-				session := tc.wantStatus(h, 200, `PUT /v1/session/create {"TTL":"10s"}`).ID
-				tc.wantStatus(h, 200, "PUT /v1/kv/key?acquire="+session)
 
 				forget(tc)
 				tc.wantStatus(tc.hosts[1], 201, "POST /v1/locks/first?ttl=1h")
@@ -111,10 +110,6 @@ func TestAcquire_ForgottenExplicitLease_IsNotRevived(t *testing.T) {
 						tc.wantStatus(h, 410, "PUT /v1/leases/"+id)
 					}
 				}
-				if got := tc.callAPI(h, "PUT /v1/kv/other?acquire="+session); got.status == 200 {
-					t.Error("a forgotten Consul session has acquired a key")
-				}
-				tc.wantStatus(h, 404, "PUT /v1/session/renew/"+session)
 				if leases := tc.leader().runningNode().StateCounts().Leases; leases != 1 {
 					t.Errorf("there are %d leases, want only that of the other client", leases)
 				}

@@ -281,7 +281,6 @@ func (c *soakClient) run() {
 	c.useLeases()
 	c.useElections()
 	c.useValuesAndRounds()
-	c.useConsul()
 	c.useHolds()
 }
 
@@ -326,20 +325,12 @@ func (c *soakClient) useValuesAndRounds() {
 	c.do(201, "POST /v1/locks/@-job?owner=@&lease=@-e&round=@&next_run_in=1h")
 	c.do(200, "PUT /v1/values/@-job?value=@")
 	c.do(200, "GET /v1/values/@-job")
+	c.do(200, "GET /v1/values?prefix=@")
 	c.do(200, "DELETE /v1/locks/@-job?lease=@-e&exit_code=1")
 	c.do(200, "GET /v1/backup?prefix=@")
 	c.do(200, `admin POST /v1/restore?cluster_id=other&allow_other_cluster=true&last_token=1&overwrite=true&record={"name":"@-job","value":{"value_base64":"","version":1}}`)
 	c.do(200, "DELETE /v1/values/@-job")
 	c.do(200, "admin DELETE /v1/rounds?name=@-job")
-}
-
-func (c *soakClient) useConsul() {
-	session := c.do(200, `PUT /v1/session/create {"Name":"@","TTL":"10s","Behavior":"delete"}`).ID
-	c.do(200, "PUT /v1/kv/@/key?acquire="+session+" @")
-	c.do(200, "PUT /v1/session/renew/"+session)
-	c.do(200, "GET /v1/session/info/"+session+"?index=1&wait=100ms")
-	c.do(200, "GET /v1/kv/@/?recurse")
-	c.do(200, "PUT /v1/session/destroy/"+session)
 }
 
 func (c *soakClient) useHolds() {
@@ -363,7 +354,6 @@ func (c *soakClient) useHolds() {
 
 type soakResponse struct {
 	Token, Index json.Number
-	ID           string
 }
 
 func (c *soakClient) do(status int, request string) (out soakResponse) {
@@ -374,13 +364,10 @@ func (c *soakClient) do(status int, request string) (out soakResponse) {
 	return out
 }
 
-// open sends a request of the form "[admin ]METHOD TARGET[ BODY]". It stops the client if the status is not as given.
+// open sends a request of the form "[admin ]METHOD TARGET". It stops the client if the status is not as given.
 func (c *soakClient) open(via http.RoundTripper, status int, request string, body io.Reader) io.ReadCloser {
 	request, isAdmin := strings.CutPrefix(strings.ReplaceAll(request, "@", c.id), "admin ")
 	words := strings.Fields(request)
-	if len(words) > 2 {
-		body = strings.NewReader(words[2])
-	}
 	r, err := http.NewRequest(words[0], "http://localhost"+words[1], body)
 	if err != nil {
 		c.fail("%s: %v", request, err)

@@ -520,10 +520,10 @@ func TestQueryChange_ReturnsOnChangeButNotOnRenewal(t *testing.T) {
 	})
 }
 
-// On every node, a blocking query for the locks that have values returns when any of them changes.
-func TestQueryChange_ValueList_ReturnsOnAnyChange(t *testing.T) {
+// On every node, a blocking query for a lock returns when its value or its holder changes.
+func TestQueryChange_LockWithValue_ReturnsOnAnyChange(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
-		q := lease.Query{Type: lease.QueryList, Kind: lease.KindLock, PageSize: 9, WithLockValues: true}
+		q := lease.Query{Type: lease.QueryResource, Kind: lease.KindLock, Name: "a", WithLockValues: true}
 		last := uint64(0)
 		for i, change := range []lease.Command{
 			{Op: lease.OpStoreLockValue, Name: "a", NewLockValue: &lease.LockValueWrite{Data: "1"}},
@@ -531,7 +531,7 @@ func TestQueryChange_ValueList_ReturnsOnAnyChange(t *testing.T) {
 			{Op: lease.OpStoreLockValue, Name: "a"},
 		} {
 			n, start := tc.hosts[i].runningNode(), time.Now()
-			if _, _, err := n.BlockingQuery(timeoutCtx(time.Minute), q, locks.Linearizable, max(1, last), 5*time.Second); err != nil ||
+			if _, _, err := n.BlockingQuery(timeoutCtx(time.Minute), q, locks.Linearizable, last, 5*time.Second); err != nil ||
 				time.Since(start) < 5*time.Second {
 				t.Errorf("before change %d: responded after %v, error %v", i, time.Since(start), err)
 			}
@@ -543,11 +543,11 @@ func TestQueryChange_ValueList_ReturnsOnAnyChange(t *testing.T) {
 				}
 				changed <- time.Now()
 			}()
-			a, _, err := n.BlockingQuery(timeoutCtx(time.Minute), q, locks.Linearizable, max(1, last), 30*time.Second)
+			a, _, err := n.BlockingQuery(timeoutCtx(time.Minute), q, locks.Linearizable, last, 30*time.Second)
 			if late := time.Since(<-changed); err != nil || late > 200*time.Millisecond {
 				t.Errorf("change %d: responded %v later, error %v; want success within 200ms", i, late, err)
 			}
-			last, _ = a.LastChangeIndex()
+			last = a.Resource.Index
 		}
 	})
 }

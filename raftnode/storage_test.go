@@ -978,9 +978,8 @@ func (tc *testCluster) populateState() {
 	}
 	ofTeam := func(c *lease.Command) { c.HolderLimit, c.APIKeyName, c.APIKeyQuota = 2, "team", 2 }
 
-	lock("deploy", "web", func(c *lease.Command) {
-		c.Metadata, c.NewLockValue = []lease.MetadataPair{{Key: "build", Value: "17"}}, &lease.LockValueWrite{Data: "step 1", Flags: 7}
-	})
+	lock("deploy", "web", func(c *lease.Command) { c.Metadata = []lease.MetadataPair{{Key: "build", Value: "17"}} })
+	tc.mustDo(lease.Command{Op: lease.OpStoreLockValue, Name: "deploy", NewLockValue: &lease.LockValueWrite{Data: "step 1"}})
 	lock("pool", "one", ofTeam)
 	lock("nightly", "monday", func(c *lease.Command) { c.Round = &lease.RoundRequest{Name: "monday"} })
 	done := release("nightly", "monday")
@@ -1057,7 +1056,7 @@ func (tc *testCluster) dumpState() string {
 					r.State, r.ExitCode)
 			}
 			if v := a.Resource.LockValue; v != nil {
-				fmt.Fprintf(&b, "  value %q, flags %d, version %d\n", v.Data, v.Flags, v.Version)
+				fmt.Fprintf(&b, "  value %q, version %d\n", v.Data, v.Version)
 			}
 			for _, e := range a.History[max(0, len(a.History)-3):] {
 				fmt.Fprintf(&b, "  %v: %s, token %d, reason %q\n", e.Type, e.Owner, e.Token, e.Message)

@@ -109,8 +109,8 @@ func (m *idMapping) replace(text string) string {
 
 // These fields differ between runs. The cluster generates those in generatedFields, and clients send them back.
 var (
-	generatedFields = []string{"token", "version", "lease", "ID", "Session", "LockIndex"}
-	varyingFields   = []string{"title", "detail", "index", "holds", "CreateIndex", "ModifyIndex"}
+	generatedFields = []string{"token", "version", "lease"}
+	varyingFields   = []string{"title", "detail", "index", "holds"}
 )
 
 // compare returns an error unless the actual response contains everything in the recorded one.

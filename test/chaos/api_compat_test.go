@@ -3,6 +3,7 @@
 package chaos_test
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"encoding/json"
@@ -39,7 +40,7 @@ func TestRecordedConversations_EachRelease_ResponsesMatch(t *testing.T) {
 	parallel(t)
 	if *update {
 		r := &recorder{t: t}
-		t.Run("record", func(t *testing.T) { exerciseAPI(t, testcluster.Start(t, 1, "--enable-consul-api").Nodes[0], r) })
+		t.Run("record", func(t *testing.T) { exerciseAPI(t, testcluster.Start(t, 1).Nodes[0], r) })
 		err := errors.Join(os.MkdirAll(recordingsDir, 0o755), os.WriteFile(unreleasedRecording, r.buf.Bytes(), 0o644))
 		if err != nil {
 			t.Fatal(err)
@@ -55,13 +56,12 @@ func TestRecordedConversations_EachRelease_ResponsesMatch(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			replayRecording(t, testcluster.Start(t, 1, "--enable-consul-api").Nodes[0], string(text))
+			replayRecording(t, testcluster.Start(t, 1).Nodes[0], string(text))
 		})
 	}
 }
 
-// exerciseAPI sends every kind of request: those of the Go client with and without a pipeline, a hold stream, and
-// those of Consul clients.
+// exerciseAPI sends every kind of request: those of the Go client with and without a pipeline, and a hold stream.
 func exerciseAPI(t *testing.T, n *testcluster.Node, r *recorder) {
 	ctx := t.Context()
 	must := func(err error) {
@@ -113,31 +113,15 @@ func exerciseAPI(t *testing.T, n *testcluster.Node, r *recorder) {
 		must(err)
 		must(leads.Release(ctx))
 	}
-	ask := func(method, path, body string) (answer struct{ ID string }) {
-		t.Helper()
-		req, err := http.NewRequestWithContext(ctx, method, "http://"+n.API+path, strings.NewReader(body))
-		must(err)
-		if method == "POST" {
-			req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-		}
-		resp, err := r.RoundTrip(req)
-		must(err)
-		defer resp.Body.Close()
-		line := make([]byte, 4096) // only the first line of a stream is read
-		size, err := resp.Body.Read(line)
-		if err != io.EOF {
-			must(err)
-		}
-		_ = json.Unmarshal(line[:size], &answer) // most responses have no ID
-		return answer
-	}
-	ask("POST", "/v1/locks/stream/hold", "ttl=1m&owner=first&lease=own-lease-of-a-stream-1")
-	session := ask("PUT", "/v1/session/create", `{"Name":"web","TTL":"10s"}`).ID
-	ask("PUT", "/v1/kv/app/lock?acquire="+session, "web-0")
-	ask("GET", "/v1/kv/app/lock?consistent=", "")
-	ask("PUT", "/v1/session/renew/"+session, "")
-	ask("PUT", "/v1/kv/app/lock?release="+session, "web-0")
-	ask("PUT", "/v1/session/destroy/"+session, "")
+	form := strings.NewReader("ttl=1m&owner=first&lease=own-lease-of-a-stream-1")
+	req, err := http.NewRequestWithContext(ctx, "POST", "http://"+n.API+"/v1/locks/stream/hold", form)
+	must(err)
+	req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	resp, err := r.RoundTrip(req)
+	must(err)
+	defer resp.Body.Close()
+	_, err = bufio.NewReader(resp.Body).ReadString('\n')
+	must(err)
 }
 
 // waitOnce waits for a lock that another client holds, then releases it.

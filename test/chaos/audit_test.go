@@ -19,9 +19,9 @@ import (
 )
 
 // requestWithKey sends a request with an API key and returns the response body.
-func requestWithKey(t *testing.T, n *testcluster.Node, key, method, target, body string) string {
+func requestWithKey(t *testing.T, n *testcluster.Node, key, method, target string) string {
 	t.Helper()
-	r, err := http.NewRequestWithContext(t.Context(), method, "http://"+n.API+target, strings.NewReader(body))
+	r, err := http.NewRequestWithContext(t.Context(), method, "http://"+n.API+target, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -50,7 +50,7 @@ func TestAuditLog_EveryAPI_IdentifiesCaller(t *testing.T) {
 		}
 	}
 	write(keyEntry("intern", oldKey))
-	n := testcluster.NewUnstarted(t, 1, "--api-auth-file", keys, "--audit-log", file, "--enable-consul-api").Nodes[0]
+	n := testcluster.NewUnstarted(t, 1, "--api-auth-file", keys, "--audit-log", file).Nodes[0]
 	n.Start()
 	n.AwaitReady()
 	// wantLines waits for lines that match the patterns, in order.
@@ -80,25 +80,23 @@ func TestAuditLog_EveryAPI_IdentifiesCaller(t *testing.T) {
 	by := `"node":"n1","key":"intern","from":"127.0.0.1",`
 	wantLines(file, `"granted",`+by+`"lock":"job.go","owner":"payroll","token":\d+}`, `"released",`+by+`"lock":"job.go"`)
 
-	requestWithKey(t, n, oldKey, "POST", "/v1/locks?names=job.a&names=job.b&ttl=1h", "")
-	var session struct{ ID string }
-	if err := json.Unmarshal([]byte(requestWithKey(t, n, oldKey, "PUT", "/v1/session/create", `{"TTL":"1h"}`)), &session); err != nil {
-		t.Fatal(err)
-	}
-	requestWithKey(t, n, oldKey, "PUT", "/v1/kv/job/consul?acquire="+session.ID, "")
-	requestWithKey(t, n, oldKey, "PUT", "/v1/session/destroy/"+session.ID, "")
-	wantLines(file, `"granted",`+by+`"locks":\["job.a","job.b"\]`, `"granted",`+by+`"lock":"job/consul"`,
-		`"released",`+by+`"lock":"job/consul"`)
+	requestWithKey(t, n, oldKey, "POST", "/v1/locks?names=job.a&names=job.b&ttl=1h")
+	const id = "sl_explicit-lease-of-the-intern-0123"
+	requestWithKey(t, n, oldKey, "POST", "/v1/leases?ttl=1h&lease="+id)
+	requestWithKey(t, n, oldKey, "POST", "/v1/locks/job.c?lease="+id)
+	requestWithKey(t, n, oldKey, "DELETE", "/v1/leases/"+id)
+	wantLines(file, `"granted",`+by+`"locks":\["job.a","job.b"\]`, `"granted",`+by+`"lock":"job.c"`,
+		`"released",`+by+`"lock":"job.c"`)
 
 	var held struct{ Token uint64 }
-	if err := json.Unmarshal([]byte(requestWithKey(t, n, oldKey, "POST", "/v1/elections/job.x?ttl=1h", "")), &held); err != nil {
+	if err := json.Unmarshal([]byte(requestWithKey(t, n, oldKey, "POST", "/v1/elections/job.x?ttl=1h")), &held); err != nil {
 		t.Fatal(err)
 	}
 	forceRelease(n, "/v1/elections/job.x", held.Token).Want(t, 200)
-	requestWithKey(t, n, oldKey, "PUT", "/v1/values/job.v?value=text", "")
-	requestWithKey(t, n, oldKey, "DELETE", "/v1/values/job.v", "")
-	requestWithKey(t, n, oldKey, "POST", "/v1/locks/ops", "")
-	requestWithKey(t, n, newKey, "POST", "/v1/locks/job", "")
+	requestWithKey(t, n, oldKey, "PUT", "/v1/values/job.v?value=text")
+	requestWithKey(t, n, oldKey, "DELETE", "/v1/values/job.v")
+	requestWithKey(t, n, oldKey, "POST", "/v1/locks/ops")
+	requestWithKey(t, n, newKey, "POST", "/v1/locks/job")
 	wantLines(file, `"granted",`+by+`"election":"job.x"`,
 		fmt.Sprintf(`"force_released","node":"n1","uid":%d,"election":"job.x","owner":"n1","token":%d,"message":"%s"}`, os.Getuid(),
 			held.Token, forceReason),

@@ -58,8 +58,8 @@ func editBackup(t *testing.T, path string, edit func(*admin.Backup)) {
 
 func TestRestore_NewClusterWithClockBehind_KeepsValuesRoundsAndTokenOrder(t *testing.T) {
 	parallel(t)
-	old := testcluster.Start(t, 1, "--enable-consul-api").Nodes[0]
-	fresh := testcluster.Start(t, 1, "--enable-consul-api").Nodes[0]
+	old := testcluster.Start(t, 1).Nodes[0]
+	fresh := testcluster.Start(t, 1).Nodes[0]
 	file := filepath.Join(t.TempDir(), "nightly backup")
 	// The old cluster's tokens are a year ahead, as if its clock had been.
 	old.AdminRequest("POST", "/v1/restore", "last_token", fmt.Sprint(time.Now().AddDate(1, 0, 0).UnixMicro()),
@@ -68,11 +68,8 @@ func TestRestore_NewClusterWithClockBehind_KeepsValuesRoundsAndTokenOrder(t *tes
 		runAgainst(t, old, []string{"run", "job", "--round", round, "--", "true"}, 0)
 	}
 	old.Put("/v1/values/newer", "value", "old").Want(t, 200)
-	requestWithKey(t, old, "", "PUT", "/v1/kv/format?flags=16210313421097356768", "\x00\xff")
-	session := requestWithKey(t, old, "", "PUT", "/v1/session/create", `{"TTL":"1h","Behavior":"delete"}`)
-	if got := requestWithKey(t, old, "", "PUT", "/v1/kv/leader?acquire="+strings.Split(session, `"`)[3], "pg-0"); !strings.HasPrefix(got, "true") {
-		t.Fatalf("failed to acquire the leader key: %s", got)
-	}
+	const binary = "\x00\xff"
+	old.Put("/v1/values/format", "value_base64", base64.StdEncoding.EncodeToString([]byte(binary))).Want(t, 200)
 	lastToken := old.Post("/v1/locks/db").Want(t, 201).Body.Token
 	runAgainst(t, old, []string{"backup", file}, 0, "saved 2 values and the rounds of 1 job")
 	runAgainst(t, old, []string{"backup", file, "--prefix", "x"}, 1, "holds a complete backup")
@@ -94,10 +91,8 @@ func TestRestore_NewClusterWithClockBehind_KeepsValuesRoundsAndTokenOrder(t *tes
 	for _, round := range []string{"mon", "tue"} {
 		fresh.Post("/v1/locks/job", "round", round).Want(t, 409, "round_done")
 	}
-	fresh.Get("/v1/values/leader").Want(t, 404, "no_value")
-	key := requestWithKey(t, fresh, "", "GET", "/v1/kv/format", "")
-	if !strings.Contains(key, "16210313421097356768") || !strings.Contains(key, base64.StdEncoding.EncodeToString([]byte("\x00\xff"))) {
-		t.Errorf("the key lost its flags or its data: %s", key)
+	if got := requestWithKey(t, fresh, "", "GET", "/v1/values/format?raw=true"); got != binary {
+		t.Errorf("got the value %q, want %q", got, binary)
 	}
 	runAgainst(t, fresh, []string{"value", "get", "newer"}, 0, "new")
 	runAgainst(t, fresh, []string{"restore", file, "--allow-other-cluster", "--overwrite", "--prefix", "new"}, 0, "values: 1 restored, 0 unchanged, 0 kept")
@@ -140,11 +135,11 @@ func TestRestore_InvalidThenInterrupted_CanBeRepeated(t *testing.T) {
 				Value: &api.BackupValue{Data: make([]byte, 1<<10), Version: 1}})
 		}
 		b.Records[0].Value.Data = bytes.Repeat([]byte{0xff}, 32<<10) // the longest possible request
-		b.Records[count-1].Value.Flags = "invalid"
+		b.Records[count-1].Value.Data = make([]byte, 32<<10+1)
 	})
 	runAgainst(t, n, []string{"restore", file}, 1, "nothing was restored", `invalid record "v249"`)
 	n.Get("/v1/values/v000").Want(t, 404, "no_value")
-	editBackup(t, file, func(b *admin.Backup) { b.Records[count-1].Value.Flags = "" })
+	editBackup(t, file, func(b *admin.Backup) { b.Records[count-1].Value.Data = make([]byte, 1<<10) })
 	runAgainst(t, n, []string{"restore", file}, 1, "the restore is incomplete")
 	n.Put("/v1/values/v000", "value", "progress").Want(t, 200)
 	runAgainst(t, n, []string{"limits", "--max-state-mib", "2"}, 0)
@@ -172,7 +167,7 @@ func TestBackup_NarrowKey_SaysThatItIsPartial(t *testing.T) {
 	n.Start()
 	n.AwaitReady()
 	for _, name := range []string{"web.row", "billing.row"} {
-		requestWithKey(t, n, all, "PUT", "/v1/values/"+name+"?value=1", "")
+		requestWithKey(t, n, all, "PUT", "/v1/values/"+name+"?value=1")
 	}
 	const partial = "the backup is partial: its API key could read only the prefixes web"
 	file := dir + "/backup"

@@ -57,7 +57,7 @@ func TestBootstrap_ThreeNodes_EveryNodeServesRequests(t *testing.T) {
 
 func TestBadInput_RealProcess_ReturnsExpectedErrors(t *testing.T) {
 	parallel(t)
-	g := testcluster.Start(t, 1, "--enable-consul-api")
+	g := testcluster.Start(t, 1)
 	check, err := openapicheck.New(api.OpenAPI())
 	if err != nil {
 		t.Fatal(err)

@@ -43,7 +43,7 @@ func startCertificateCluster(t *testing.T) *certificateCluster {
 		host, _, _ := net.SplitHostPort(n.API)
 		cert, key := serverCA.IssueServerCert(t, func(c *x509.Certificate) { c.IPAddresses[0] = net.ParseIP(host) })
 		n.Start("--api-tls-cert", testca.WriteFile(t, cert), "--api-tls-key", testca.WriteFile(t, key),
-			"--api-auth-file", authFile, "--api-client-ca", c.clientCAFile, "--peer-secret-file", secretFile, "--enable-consul-api")
+			"--api-auth-file", authFile, "--api-client-ca", c.clientCAFile, "--peer-secret-file", secretFile)
 		c.awaitCurl("status=200", n, testca.Files{}, "/readyz")
 	}
 	return c
@@ -78,8 +78,8 @@ func TestClientCertificate_Curl_GetsPermissionsOfItsEntry(t *testing.T) {
 	c.awaitCurl("status=201", c.voter, ops, "/v1/locks/payroll", "-d", "ttl=1h")
 	for _, n := range []*testcluster.Node{c.voter, c.proxy} {
 		c.awaitCurl("quota_exceeded", n, web, "/v1/locks/web.second", "-d", "ttl=1h")
-		c.awaitCurl("status=200", n, web, "/v1/kv/web/config", "-X", "PUT", "-d", "x")
-		for _, api := range []string{"/v1/locks/", "/v1/kv/"} {
+		c.awaitCurl("status=200", n, web, "/v1/values/web.config", "-X", "PUT", "-d", "value=x")
+		for _, api := range []string{"/v1/locks/", "/v1/values/"} {
 			c.awaitCurl("status=403", n, web, api+"payroll")
 			c.awaitCurl("has expired", n, expired, api+"web")
 			c.awaitCurl("not trusted", n, foreign, api+"web")

@@ -70,9 +70,9 @@ func TestForceRelease_RequiresAdminAndCurrentToken(t *testing.T) {
 	}
 }
 
-// TestForceRelease_NotifiesHolderAndAppliesLockDelay checks that the resource is not granted again before the former
+// TestForceRelease_NotifiesHolderAndAwaitsDeadline checks that the resource is not granted again before the former
 // holder's deadline, because until then that holder may believe that it still holds it.
-func TestForceRelease_NotifiesHolderAndAppliesLockDelay(t *testing.T) {
+func TestForceRelease_NotifiesHolderAndAwaitsDeadline(t *testing.T) {
 	parallel(t)
 	g := testcluster.Start(t, 3)
 	n, other, third := g.Nodes[0], g.Nodes[1], g.Nodes[2]
@@ -104,7 +104,7 @@ func TestForceRelease_NotifiesHolderAndAppliesLockDelay(t *testing.T) {
 			wantIncreasing(t, held.Token, next.Token)
 
 			if forced.Body.FreeIn <= 0 || lost.Reason != "force_released" || lost.Message != forceReason {
-				try.Fatalf("got %s after %s, want a forced release with a lock-delay and its reason", lost, forced)
+				try.Fatalf("got %s after %s, want a forced release with free_in_ms and its reason", lost, forced)
 			}
 			wantPrompt(t, g, highestTerm(g), forced.SentAt, lost.ReceivedAt, "notifying a holder that was forced out")
 			_, err := hold.AwaitEnd(testenv.Timeout)
@@ -114,9 +114,9 @@ func TestForceRelease_NotifiesHolderAndAppliesLockDelay(t *testing.T) {
 	})
 }
 
-// TestForceRelease_ReleasedOrImmediate_SkipsLockDelay checks that the lock-delay is cut short if the former holder
+// TestForceRelease_ReleasedOrImmediate_FreesEarly checks that the resource is freed at once if the former holder
 // releases or the administrator passes immediate=true.
-func TestForceRelease_ReleasedOrImmediate_SkipsLockDelay(t *testing.T) {
+func TestForceRelease_ReleasedOrImmediate_FreesEarly(t *testing.T) {
 	parallel(t)
 	g := testcluster.Start(t, 3)
 	n, other, third := g.Nodes[0], g.Nodes[1], g.Nodes[2]

@@ -314,7 +314,7 @@ func TestHold_TLSClientDies_ReleasesImmediately(t *testing.T) {
 // real process.
 func TestAuthorization_RealProcess_ReturnsExpectedResponses(t *testing.T) {
 	parallel(t)
-	w := startSecuredNode(t, apitest.AuthFile, "--enable-consul-api")
+	w := startSecuredNode(t, apitest.AuthFile)
 	check, err := openapicheck.New(api.OpenAPI())
 	if err != nil {
 		t.Fatal(err)

@@ -33,12 +33,15 @@ var keyCatalog = []behavior{
 	{"large reads", overLimitClients, false, withWebKeys(get("/v1/elections/web.e?page_size=1000"),
 		get("/v1/elections/web.e?page_size=1000&index=1&wait=1h")), readAll},
 	{"large reads that are abandoned", heavyClients, false, withWebKeys(get("/v1/elections/web.e?page_size=1000")), disconnect},
-	{"Consul lists and backups that are read slowly", heavyClients, false, withWebKeys(get("/v1/kv/?recurse"), get("/v1/backup")), readSlowly},
+	{"lists of values and backups that are read slowly", heavyClients, false,
+		withWebKeys(get("/v1/values?page_size=1000"), get("/v1/backup")), readSlowly},
 	{"proxied events", overLimitClients, false, withWebKeys(get("/v1/events")), readAll},
 	{"renewals of a large lease", overLimitClients, false, withWebKeys(put("/v1/leases/"+largeLease, "")), readAll},
 	{"values, some without their last byte", overLimitClients, false,
-		withWebKeys(put("/v1/kv/web/x", filler(2000)), trimLast(put("/v1/kv/web/x", filler(5000)), 1)), readAll},
+		withWebKeys(putValue("web.x", 2000), trimLast(putValue("web.x", 5000), 1)), readAll},
 }
+
+func putValue(name string, size int) string { return put("/v1/values/"+name, "value="+filler(size)) }
 
 func withKey(name, request string) string {
 	return strings.Replace(request, "\r\n", "\r\nAuthorization: Bearer "+name+keySuffix+"\r\n", 1)
@@ -62,8 +65,8 @@ func TestKeyCatalog_ThroughFollowerAndProxy_OtherKeyIsServed(t *testing.T) {
 		for name, request := range map[string]string{
 			"renewal":     put(lock, "lease="+hold.Await(testenv.Timeout, "held").Lease),
 			"long poll":   get(lock + "?index=1&wait=1s"),
-			"large list":  get("/v1/kv/pay/?recurse"),
-			"large write": put("/v1/kv/pay/state", filler(5000)),
+			"large list":  get("/v1/values?prefix=pay"),
+			"large write": putValue("pay.state", 5000),
 		} {
 			all = append(all, &bystander{name: name + " through " + n.Name, addr: n.API, request: withKey("pay", request),
 				renews: name == "renewal"})
@@ -79,7 +82,7 @@ func startClusterWithKeys(t *testing.T) (cluster *testcluster.Cluster, follower,
 	if err := os.WriteFile(file, []byte(authFile), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	flags := []string{"--api-auth-file", file, "--peer-insecure", "--enable-consul-api"}
+	flags := []string{"--api-auth-file", file, "--peer-insecure"}
 	cluster = testcluster.NewUnstarted(t, 3, flags...)
 	flags = append(flags, "--role", "proxy", "--bootstrap-expect", "3")
 	proxy = cluster.AddNode("proxy", append(testcluster.JoinArgs(cluster.Nodes...), flags...)...)
@@ -108,9 +111,8 @@ func createLargeData(t *testing.T, n *testcluster.Node) {
 			}
 		}
 	}
-	value := filler(lease.MaxLockValueBytes)
-	send(4, "pay", func(i int) string { return put(fmt.Sprint("/v1/kv/pay/", i), value) })
-	send(100, "web-0", func(i int) string { return put(fmt.Sprint("/v1/kv/web/", i), value) })
+	send(4, "pay", func(i int) string { return putValue(fmt.Sprint("pay.", i), lease.MaxLockValueBytes) })
+	send(100, "web-0", func(i int) string { return putValue(fmt.Sprint("web.", i), lease.MaxLockValueBytes) })
 	send(65, "web-0", always(post("/v1/elections/web.e", "ttl=1h&metadata.k="+filler(lease.MaxMetadataBytes-1))))
 	send(1, "web-0", always(post("/v1/leases", "ttl=1h&lease="+largeLease)))
 	send(lease.MaxClaimsPerLease, "web-0", numbered("/v1/locks/web.%d"+filler(240), "lease="+largeLease))

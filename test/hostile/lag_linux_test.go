@@ -36,7 +36,7 @@ func TestCrowd_BusyFollower_OtherKeyGetsEventsInTime(t *testing.T) {
 		{"large reads", (*busyCluster).largeReads},
 		{"slow queries", (*busyCluster).slowQueries},
 		{"renewals", (*busyCluster).renewals},
-		{"lock monitors", (*busyCluster).lockMonitors},
+		{"value watchers", (*busyCluster).valueWatchers},
 		{"probes", (*busyCluster).probes},
 		{"pipelines", (*busyCluster).pipelines},
 		{"slow commands", (*busyCluster).slowCommands},
@@ -68,7 +68,7 @@ func repeat(n *testcluster.Node, clients int, request string) crowd {
 }
 
 func (c *busyCluster) largeWrites() crowd {
-	return repeat(c.writer, 8, put("/v1/kv/web/value", filler(lease.MaxLockValueBytes)))
+	return repeat(c.writer, 8, putValue("web.value", lease.MaxLockValueBytes))
 }
 
 // churn causes events, by acquiring locks that soon expire.
@@ -82,10 +82,10 @@ func (c *busyCluster) probes() []crowd {
 	return []crowd{{Addr: c.busy.API, Clients: 1000, Request: requests}, c.largeWrites()}
 }
 
-// lockMonitors are essential requests with large responses.
-func (c *busyCluster) lockMonitors() []crowd {
-	c.send(1, "web-0", always(put("/v1/kv/web/value", filler(lease.MaxLockValueBytes))))
-	return []crowd{repeat(c.busy, 1200, get("/v1/kv/web/value?index=1&stale")), c.largeWrites()}
+// valueWatchers are blocking queries that return at once, with large responses.
+func (c *busyCluster) valueWatchers() []crowd {
+	c.send(1, "web-0", always(putValue("web.value", lease.MaxLockValueBytes)))
+	return []crowd{repeat(c.busy, 1200, get("/v1/values/web.value?version=1&wait=1m&consistency=local")), c.largeWrites()}
 }
 
 func (c *busyCluster) largeReads() []crowd {

@@ -3,7 +3,6 @@
 package hostile_test
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
@@ -56,23 +55,19 @@ func TestCrowd_FullStateAndAllConnections_MemoryIsBounded(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			n := startSharedNode(t, tt.useTLS)
-			var session struct{ ID string }
-			body, _ := n.send("web-0", "PUT", "/v1/session/create", `{"TTL":"1h"}`)
-			if err := json.Unmarshal(body, &session); err != nil {
-				t.Fatal(err)
-			}
-			n.send("web-0", "PUT", "/v1/kv/web/k?acquire="+session.ID, filler(lease.MaxLockValueBytes))
+			const standby = "lease-of-a-standby-that-polls"
+			n.send("web-0", "POST", "/v1/elections/web.e", "ttl=1h&metadata.k="+filler(lease.MaxMetadataBytes-1))
+			n.send("web-0", "POST", "/v1/elections/web.e", "ttl=1h&lease="+standby)
 			n.fillState()
-			_, header := n.send("web-0", "GET", "/v1/kv/web/k", "")
-			monitor := get("/v1/kv/web/k?wait=5m&index=" + header.Get("X-Consul-Index"))
+			// A standby's long poll is essential, so it is served even above the key's share.
+			poll := put("/v1/elections/web.e?wait=5m", `{"lease":"`+standby+`"`+strings.Repeat(" ", tt.bodyBytes)+"}")
 			stalled := pipeline(20, `"op":"acquire","name":"web.1"`) + "ffff\r\n" + filler(16000)
-			pad := func(request, more string) string {
-				return strings.Replace(request, "\r\n", "\r\n"+more+"X-Padding: "+filler(tt.headerBytes)+"\r\n", 1)
+			pad := func(request string) string {
+				return strings.Replace(request, "\r\n", "\r\nX-Padding: "+filler(tt.headerBytes)+"\r\n", 1)
 			}
-			monitor = pad(monitor, fmt.Sprintf("Content-Length: %d\r\n", tt.bodyBytes)) + filler(tt.bodyBytes)
 			n.checkUnderLoad(tt.maxMemory,
-				crowd{Addr: n.API, TLS: tt.useTLS, Clients: 660, Request: pad(stalled, ""), Stall: true},
-				crowd{Addr: n.API, TLS: tt.useTLS, Clients: 1300, Request: monitor, Repeat: true})
+				crowd{Addr: n.API, TLS: tt.useTLS, Clients: 660, Request: pad(stalled), Stall: true},
+				crowd{Addr: n.API, TLS: tt.useTLS, Clients: 1300, Request: pad(poll), Repeat: true})
 		})
 	}
 }
@@ -86,14 +81,11 @@ func TestCrowd_DeepAndWideJSON_MemoryIsBounded(t *testing.T) {
 	n := startSharedNode(t, false)
 	var crowds []crowd
 	for _, value := range []string{strings.Repeat("[", 2000) + strings.Repeat("]", 2000), "[" + strings.Repeat("{},", 1300) + "{}]"} {
-		native := strings.Replace(post("/v1/locks/web.a", `{"metadata":`+value+"}"), "x-www-form-urlencoded", "json", 1)
 		for _, request := range []string{
-			native,
-			put("/v1/txn", value),
-			put("/v1/session/create", `{"Checks":`+value+"}"),
+			strings.Replace(post("/v1/locks/web.a", `{"metadata":`+value+"}"), "x-www-form-urlencoded", "json", 1),
 			pipeline(4, `"op":"acquire","metadata":`+value) + lastChunk,
 		} {
-			crowds = append(crowds, crowd{Addr: n.API, Clients: 230, Request: request, Repeat: true})
+			crowds = append(crowds, crowd{Addr: n.API, Clients: 460, Request: request, Repeat: true})
 		}
 	}
 	n.checkUnderLoad(180<<20, crowds...)
@@ -118,7 +110,7 @@ func startSharedNode(t *testing.T, useTLS bool) *sharedNode {
 		return path
 	}
 	n := &sharedNode{t: t, url: "http://"}
-	n.flags = []string{"--api-auth-file", write([]byte(authFile)), "--peer-insecure", "--enable-consul-api", testcluster.StableLeaderFlag}
+	n.flags = []string{"--api-auth-file", write([]byte(authFile)), "--peer-insecure", testcluster.StableLeaderFlag}
 	env := goMemLimitEnv
 	if useTLS {
 		env = goMemLimitEnvWithTLS
@@ -144,24 +136,24 @@ func (n *sharedNode) connect() {
 }
 
 // send retries a request until it succeeds.
-func (n *sharedNode) send(key, method, path, form string) (body []byte, header http.Header) {
+func (n *sharedNode) send(key, method, path, form string) {
 	for start := time.Now(); !n.t.Failed(); <-time.After(checkInterval) {
 		req, _ := http.NewRequest(method, n.url+path, strings.NewReader(form))
 		req.Header.Set("Authorization", "Bearer "+key+keySuffix)
 		req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+		var body []byte
 		resp, err := n.client.Do(req)
 		if err == nil {
 			body, err = io.ReadAll(resp.Body)
 			resp.Body.Close()
 		}
 		if err == nil && resp.StatusCode < 300 {
-			return body, resp.Header
+			return
 		}
 		if time.Since(start) > testenv.Timeout {
 			n.t.Errorf("%s %s: %v %s", method, path, err, body)
 		}
 	}
-	return nil, nil
 }
 
 func (n *sharedNode) createLargeLease() {
@@ -184,7 +176,7 @@ func (n *sharedNode) fillState() {
 	}
 	wg.Wait()
 	for i := range 180 {
-		n.send("web-0", "PUT", fmt.Sprint("/v1/kv/web/", i), filler(lease.MaxLockValueBytes))
+		n.send("web-0", "PUT", fmt.Sprint("/v1/values/web.", i), "value="+filler(lease.MaxLockValueBytes))
 	}
 }
 

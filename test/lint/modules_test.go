@@ -16,7 +16,7 @@ import (
 )
 
 // uncompiledPackages belong to modules that only .ci/long builds, because their dependencies take minutes to compile.
-var uncompiledPackages = []string{"bench/orders", "bench/peers", "test/compat/vault", "test/kubernetes/lease"}
+var uncompiledPackages = []string{"bench/orders", "bench/peers", "test/kubernetes/lease"}
 
 // A rename in the main module must not break these packages unnoticed. The test type-checks them against the main
 // module and the standard library. Other imports stay unresolved, so it reports only the errors that name a package of

@@ -12,11 +12,10 @@ import (
 )
 
 const (
-	unitPath          = "../../deploy/systemd/sidelock.service"
-	configPath        = "../../deploy/systemd/sidelock.yaml"
-	appDropInPath     = "../../deploy/systemd/app.service.d/sidelock.conf"
-	apiDropInPath     = "../../deploy/systemd/sidelock.service.d/api.conf"
-	patroniDropInPath = "../../deploy/patroni/sidelock.service.d/patroni.conf"
+	unitPath      = "../../deploy/systemd/sidelock.service"
+	configPath    = "../../deploy/systemd/sidelock.yaml"
+	appDropInPath = "../../deploy/systemd/app.service.d/sidelock.conf"
+	apiDropInPath = "../../deploy/systemd/sidelock.service.d/api.conf"
 )
 
 func readFile(t *testing.T, path string) string {
@@ -71,7 +70,6 @@ func TestSystemdUnits_PassSystemdAnalyze(t *testing.T) {
 	installed := strings.NewReplacer("ExecStart=sidelock", "ExecStart="+binaryPath)
 	writeFile(t, sidecar, installed.Replace(readFile(t, unitPath)))
 	writeFile(t, filepath.Join(dir, "sidelock.service.d", "api.conf"), installed.Replace(readFile(t, apiDropInPath)))
-	writeFile(t, filepath.Join(dir, "sidelock.service.d", "patroni.conf"), readFile(t, patroniDropInPath))
 	app := filepath.Join(dir, "app.service")
 	writeFile(t, app, "[Service]\nExecStart="+binaryPath+" version\n")
 	writeFile(t, filepath.Join(dir, "app.service.d", "sidelock.conf"), readFile(t, appDropInPath))

@@ -23,7 +23,7 @@ func TestGeneratedClient_WorksWithRealNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	runGo(t, dir, "tool", "oapi-codegen", "-generate", "types,client", "-package", "sidelock", "-o", "client.go", "openapi.yaml")
-	node := testcluster.Start(t, 1, "--enable-consul-api").Nodes[0]
+	node := testcluster.Start(t, 1).Nodes[0]
 	runGo(t, dir, "test", "-v", "-server", "http://"+node.API)
 }
 

@@ -4,9 +4,7 @@ package sidelock
 import (
 	"encoding/json"
 	"flag"
-	"math"
 	"net/http"
-	"strings"
 	"testing"
 
 	// These imports keep the generated client's dependencies in go.mod.
@@ -125,21 +123,4 @@ func TestErrors(t *testing.T) {
 	want(t, "code", must(c.ValueGetWithResponse(ctx, "unused", nil)).ApplicationproblemJSON404.Code, "no_value")
 	forced := must(c.LockForceReleaseWithResponse(ctx, "unused", 1, ForceReleaseRequest{Message: "stuck"}))
 	want(t, "code", forced.ApplicationproblemJSON403.Code, "forbidden")
-}
-
-func TestConsulKey(t *testing.T) {
-	c, ctx := newTestClient(t), t.Context()
-	params := &ConsulKeyPutParams{Flags: new(uint64(math.MaxUint64))}
-	put := must(c.ConsulKeyPutWithBodyWithResponse(ctx, "config", params, "application/octet-stream", strings.NewReader("off")))
-	want(t, "written", *put.JSON200, true)
-	want(t, "value", *must(c.ValueGetWithResponse(ctx, "config", nil)).JSON200.Value, "off")
-
-	txn := ConsulTransactionJSONRequestBody{{"KV": map[string]any{"Verb": "set", "Key": "config", "Value": []byte("on")}}}
-	want(t, "status", must(c.ConsulTransactionWithResponse(ctx, txn)).StatusCode(), http.StatusOK)
-	want(t, "value", *must(c.ValueGetWithResponse(ctx, "config", nil)).JSON200.Value, "on")
-}
-
-func TestSpecification(t *testing.T) {
-	spec := *must(newTestClient(t).OpenapiWithResponse(t.Context())).YAML200
-	want(t, "version", spec["openapi"], "3.1.0")
 }
