@@ -77,7 +77,7 @@ resources:
 
 logLevel: info
 logFormat: json
-# Additional flags for `sidelock serve`, for example ["--audit-log=-"], or ["--enable-consul-api"] for Consul clients.
+# Additional flags for `sidelock serve`, for example ["--audit-log=-"].
 extraArgs: []
 # Additional environment variables. They replace those of the chart that have the same name.
 extraEnv: []
