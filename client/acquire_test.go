@@ -351,7 +351,7 @@ func TestLock_RoundAfterOutage_KeepsNextDueTime(t *testing.T) {
 
 func TestLock_FinalRejection_IsNotRetried(t *testing.T) {
 	for code, status := range map[string]int{
-		"invalid_ttl": 400, "forbidden": 403, "not_found": 404, "lease_mismatch": 422, "internal": 500, "body_too_large": 413,
+		"invalid_request": 400, "forbidden": 403, "not_found": 404, "lease_mismatch": 422, "internal": 500, "body_too_large": 413,
 	} {
 		runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 			a := s.startLock(s.newClient(), LockOptions{})
@@ -426,18 +426,18 @@ func TestLock_InvalidNameOrOptions_SendsNoRequest(t *testing.T) {
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		c := s.newClient()
 		for _, tc := range []struct {
-			name string
-			o    LockOptions
-			code string
+			name  string
+			o     LockOptions
+			param string
 		}{
-			{"", LockOptions{}, "invalid_name"}, {"a\xffb", LockOptions{}, "invalid_name"},
-			{"..", LockOptions{}, "invalid_name"}, {"a\nb", LockOptions{}, "invalid_name"},
-			{"a", LockOptions{Grace: 8 * time.Second}, "invalid_ttl"},
-			{"a", LockOptions{Grace: -1}, "invalid_ttl"},
+			{"", LockOptions{}, "name"}, {"a\xffb", LockOptions{}, "name"},
+			{"..", LockOptions{}, "name"}, {"a\nb", LockOptions{}, "name"},
+			{"a", LockOptions{Grace: 8 * time.Second}, "grace"},
+			{"a", LockOptions{Grace: -1}, "grace"},
 		} {
 			_, err := c.Lock(background, tc.name, tc.o)
 			var refused *Error
-			if !errors.Is(err, ErrInvalid) || !errors.As(err, &refused) || refused.Code != tc.code {
+			if !errors.Is(err, ErrInvalid) || !errors.As(err, &refused) || refused.Code != "invalid_request" || refused.Param != tc.param {
 				t.Errorf("%q %+v: %v", tc.name, tc.o, err)
 			}
 		}

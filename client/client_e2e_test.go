@@ -363,7 +363,7 @@ func TestRead_QuorumLost_OnlyLocalReadsSucceed(t *testing.T) {
 	}
 	_, err = c.TryLock(t.Context(), "nightly", LockOptions{TTL: time.Millisecond})
 	var refused *Error
-	if !errors.As(err, &refused) || refused.Code != "invalid_ttl" {
+	if !errors.As(err, &refused) || refused.Code != "invalid_request" || refused.Param != "ttl" {
 		t.Errorf("%v", err)
 	}
 	// Local reads work without a quorum.

@@ -178,5 +178,8 @@ func describeResponse(t *testing.T, err error) string {
 	if !errors.As(err, &e) {
 		t.Fatal(err)
 	}
+	if e.Code == "invalid_request" {
+		return "invalid " + e.Param
+	}
 	return fmt.Sprintf("%s and %d holders", e.Code, len(e.Holders))
 }

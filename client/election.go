@@ -45,9 +45,9 @@ const MaxPriority = 1000
 func validatePriority(op string, kind Kind, priority int) error {
 	switch {
 	case priority != 0 && kind != KindElection:
-		return newInvalidError(op, api.CodeInvalidRequest, "Priority is only valid for a candidate in an election")
+		return newInvalidError(op, "priority", "Priority is only valid for a candidate in an election")
 	case priority < 0 || priority > MaxPriority:
-		return newInvalidError(op, api.CodeInvalidRequest, "Priority must be from 0 to "+strconv.Itoa(MaxPriority))
+		return newInvalidError(op, "priority", "Priority must be from 0 to "+strconv.Itoa(MaxPriority))
 	}
 	return nil
 }
@@ -61,7 +61,7 @@ func (l *Leadership) SetValue(ctx context.Context, value string) error {
 	ctx, cancel := contextCanceledByEither(ctx, l.ctx)
 	defer cancel()
 	r := newRequest("set value of", http.MethodPut, KindElection, l.name)
-	r.validationErr = validateSize(r.op, api.CodeInvalidValue, "value", len(value), maxCandidateValueBytes)
+	r.validationErr = validateSize(r.op, "value", len(value), maxCandidateValueBytes)
 	r.leaseID = l.leaseID
 	r.form = url.Values{"value": {value}}
 	return l.client.doWithRetries(ctx, &r, new(api.Candidacy), forever)

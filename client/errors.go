@@ -54,6 +54,7 @@ var (
 	// (401, 403).
 	ErrForbidden = errors.New("forbidden")
 	// ErrInvalid indicates that the request is invalid (400, 404, 405, 413, 415, 422) and should not be retried.
+	// [Error].Param names the invalid parameter, if there is one.
 	ErrInvalid = errors.New("invalid request")
 	// ErrUnexpectedResponse indicates that the response does not conform to the sidelock API.
 	ErrUnexpectedResponse = errors.New("response does not conform to the sidelock API")
@@ -65,6 +66,7 @@ var (
 type Error struct {
 	Code       string        // error code, such as "lock_held"; empty if the response was not from a sidecar
 	Status     int           // HTTP status code, such as 423
+	Param      string        // the parameter that caused the error, if any, spelled as in the HTTP API, such as "max_hold"
 	Reason     string        // why the lease is no longer valid, if applicable; see [LostError]
 	Message    string        // the administrator's message for a force release, if any
 	Detail     string        // human-readable advice
@@ -149,11 +151,12 @@ func (e *Error) Is(target error) bool {
 	return target != nil && (target == sentinelByCode[e.Code] || target == sentinelByStatus[e.Status])
 }
 
-// newInvalidError returns the error for a request that fails client-side validation.
-func newInvalidError(op, code, detail string) *Error {
+// newInvalidError returns the error for a request that fails client-side validation. param may be empty.
+func newInvalidError(op, param, detail string) *Error {
 	return errorFromProblem(op, api.Problem{
 		Status: http.StatusBadRequest,
-		Code:   code,
+		Code:   api.CodeInvalidRequest,
+		Param:  param,
 		Title:  "invalid request",
 		Detail: detail,
 	})
@@ -164,6 +167,7 @@ func errorFromProblem(op string, p api.Problem) *Error {
 	e := &Error{
 		Code:    p.Code,
 		Status:  p.Status,
+		Param:   p.Param,
 		Reason:  p.Reason,
 		Message: p.Message,
 		Detail:  p.Detail,

@@ -8,8 +8,6 @@ import (
 	"net/url"
 	"strconv"
 	"time"
-
-	"github.com/sidelock/sidelock/api"
 )
 
 // defaultTTL is the TTL of a lease whose options do not set one. It matches the default of the sidecar.
@@ -182,10 +180,10 @@ func (c *Client) TryLock(ctx context.Context, name string, o LockOptions) (*Lock
 }
 
 func (c *Client) lock(ctx context.Context, name string, o LockOptions, noWait bool) (*Lock, error) {
-	msg := cmp.Or(missingUnitMessage("Round.NextRunIn", o.Round.NextRunIn),
-		missingUnitMessage("Round.RetryWindow", o.Round.RetryWindow))
-	if msg != "" {
-		return nil, newInvalidError("acquire lock "+name, api.CodeInvalidRound, msg)
+	op := "acquire lock " + name
+	if err := cmp.Or(validateUnit(op, "next_run_in", "Round.NextRunIn", o.Round.NextRunIn),
+		validateUnit(op, "retry_window", "Round.RetryWindow", o.Round.RetryWindow)); err != nil {
+		return nil, err
 	}
 	options, form := o.leaseOptionsAndParams()
 	return asLock(c.acquire(ctx, KindLock, []string{name}, form, options, noWait))
@@ -253,19 +251,26 @@ func asLock(g *grant, err error) (*Lock, error) {
 // period must leave enough time for renewals.
 func (o *LeaseOptions) validate(op string) error {
 	ttl := cmp.Or(o.TTL, defaultTTL)
-	msg := cmp.Or(missingUnitMessage("TTL", o.TTL), missingUnitMessage("Grace", o.Grace),
-		missingUnitMessage("MaxSilence", o.MaxSilence), missingUnitMessage("MaxHold", o.MaxHold))
+	err := cmp.Or(validateUnit(op, "ttl", "TTL", o.TTL), validateUnit(op, "grace", "Grace", o.Grace),
+		validateUnit(op, "max_silence", "MaxSilence", o.MaxSilence), validateUnit(op, "max_hold", "MaxHold", o.MaxHold))
 	switch {
-	case msg != "":
+	case err != nil:
+		return err
 	case o.MaxSilence != 0 && o.MaxSilence != NoMaxSilence && (o.MaxSilence < ttl || o.MaxSilence > 24*time.Hour):
-		msg = fmt.Sprintf("MaxSilence must be between the TTL and 24h, or NoMaxSilence (the TTL is %s)", ttl)
+		return newInvalidError(op, "max_silence",
+			fmt.Sprintf("MaxSilence must be between the TTL and 24h, or NoMaxSilence (the TTL is %s)", ttl))
 	case o.MaxHold < 0:
-		msg = "MaxHold must not be negative; zero means no limit"
+		return newInvalidError(op, "max_hold", "MaxHold must not be negative; zero means no limit")
 	case o.Grace < 0 || o.Grace > ttl/2:
-		msg = fmt.Sprintf("Grace must be between 0 and half of the TTL (the TTL is %s)", ttl)
+		return newInvalidError(op, "grace", fmt.Sprintf("Grace must be between 0 and half of the TTL (the TTL is %s)", ttl))
 	}
-	if msg != "" {
-		return newInvalidError(op, api.CodeInvalidTTL, msg)
+	return nil
+}
+
+// validateUnit returns an error for param if d, the value of the named field, appears to be missing its unit.
+func validateUnit(op, param, field string, d time.Duration) error {
+	if msg := missingUnitMessage(field, d); msg != "" {
+		return newInvalidError(op, param, msg)
 	}
 	return nil
 }

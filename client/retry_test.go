@@ -132,7 +132,7 @@ func TestRetry_Rejected_IsNotRetried(t *testing.T) {
 	for code, tc := range map[string]struct {
 		status int
 		is     error
-	}{"invalid_name": {400, ErrInvalid}, "stale_token": {412, ErrStaleToken}, "forbidden": {403, ErrForbidden},
+	}{"invalid_request": {400, ErrInvalid}, "stale_token": {412, ErrStaleToken}, "forbidden": {403, ErrForbidden},
 		"internal": {500, nil}} {
 		runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 			r := startRead(background, s.newClient())

@@ -37,7 +37,7 @@ func (g *grant) Load(ctx context.Context) ([]byte, error) {
 // an attempt whose response was lost may have written the value while the grant was still held.
 func (g *grant) Save(ctx context.Context, data []byte) error {
 	op := "save value of " + string(g.kind) + " " + g.name
-	if err := validateSize(op, api.CodeInvalidValue, "value", len(data), maxValueBytes); err != nil {
+	if err := validateSize(op, "value", len(data), maxValueBytes); err != nil {
 		return err
 	}
 	for unknown := false; ; {
@@ -75,7 +75,7 @@ func (g *grant) doValueRequest(ctx context.Context, verb, method string, params 
 	defer cancel()
 	r := newRequest(verb+" value of", method, g.kind, g.name)
 	if len(g.names) > 1 {
-		r.validationErr = newInvalidError(r.op, api.CodeInvalidName,
+		r.validationErr = newInvalidError(r.op, "names",
 			"Save and Load require a single lock, not several acquired together")
 	}
 	if r.path = "/v1/values/" + url.PathEscape(g.name); method == http.MethodPut {

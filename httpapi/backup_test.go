@@ -24,7 +24,7 @@ func TestRestore_WithoutClusterAdmin_IsForbidden(t *testing.T) {
 
 func TestRestore_InvalidRecord_IsRejected(t *testing.T) {
 	h := httpapi.New(httpapi.Config{Node: newFakeNode()}).AdminHandler()
-	wantRejection(t, doRequest(t, h, formRequest("POST", "/v1/restore", "")), 400, "invalid_token")
+	wantInvalid(t, doRequest(t, h, formRequest("POST", "/v1/restore", "")), "last_token")
 	for _, id := range []string{"", "&cluster_id=", "&cluster_id=" + strings.Repeat("x", 65)} {
 		wantRejection(t, doRequest(t, h, formRequest("POST", "/v1/restore", "last_token=9"+id)), 400, "invalid_request")
 	}

@@ -30,6 +30,6 @@ func TestChangeLimits_UpdatesOnlyGivenLimits(t *testing.T) {
 		}
 	}
 	node.minTTL = 5 * time.Second // the Raft leader has --raft-timing wan
-	wantRejection(t, doRequest(t, api.AdminHandler(), formRequest("PUT", "/v1/cluster/limits", "min_ttl=4s")), 400, "invalid_ttl")
+	wantInvalid(t, doRequest(t, api.AdminHandler(), formRequest("PUT", "/v1/cluster/limits", "min_ttl=4s")), "min_ttl")
 	wantRejection(t, doRequest(t, api.Handler(), formRequest("PUT", "/v1/cluster/limits", "")), 403, "forbidden")
 }

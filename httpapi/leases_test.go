@@ -49,7 +49,7 @@ func TestCreateLease_InvalidID_IsRejectedWithExample(t *testing.T) {
 		for _, r := range []*http.Request{formRequest("POST", "/v1/leases", "lease="+id), inHeader} {
 			resp := doRequest(t, handler, r)
 			body, _ := io.ReadAll(resp.Body)
-			explained := strings.Contains(string(body), `"invalid_lease"`) && strings.Contains(string(body), "sl_explicit-$(uuidgen)")
+			explained := strings.Contains(string(body), `"param":"lease"`) && strings.Contains(string(body), "sl_explicit-$(uuidgen)")
 			if valid && resp.StatusCode != 201 || !valid && (resp.StatusCode != 400 || !explained) {
 				t.Errorf("%s: got %d %s", id, resp.StatusCode, body)
 			}

@@ -59,7 +59,7 @@ func TestPipeline_InvalidMaxHold_IsRejected(t *testing.T) {
 	runWithHold(t, holding, `"op":"hold"`, func(t *testing.T, f silenceFixture) {
 		for _, limit := range []string{"0s", "-1s", "5", "off"} {
 			f.send(`{"id":2,"op":"hold","name":"b","max_hold":"` + limit + `"}`)
-			f.wantResponse(2, 400, "code", "invalid_ttl")
+			f.wantResponse(2, 400, "code", "invalid_request", "param", "max_hold")
 		}
 	})
 }

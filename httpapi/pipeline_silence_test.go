@@ -190,7 +190,7 @@ func TestPipeline_InvalidMaxSilence_IsRejected(t *testing.T) {
 		for _, value := range []string{`"14s"`, `"20s","ttl":"30s"`, `"0s"`, `"-20s"`, `"25h"`,
 			`"20"`, `"never"`, `20`} {
 			c.send(`{"id":1,"op":"hold","name":"a","max_silence":` + value + `}`)
-			c.wantResponse(1, 400, "code", "invalid_ttl", "param", "max_silence")
+			c.wantResponse(1, 400, "code", "invalid_request", "param", "max_silence")
 		}
 		c.send(`{"id":1,"op":"acquire","name":"a","max_silence":"1m"}`)
 		c.wantResponse(1, 400, "code", "invalid_request")

@@ -40,7 +40,7 @@ func TestForgetRounds_ManyLocks_RepeatsCommand(t *testing.T) {
 	api := httpapi.New(httpapi.Config{Node: n})
 	wantRejection(t, doRequest(t, api.Handler(), formRequest("DELETE", "/v1/rounds", "name=a")), 403, "forbidden")
 	for _, body := range []string{"", "prefix=", "name=a&prefix=a"} {
-		wantRejection(t, doRequest(t, api.AdminHandler(), formRequest("DELETE", "/v1/rounds", body)), 400, "invalid_name")
+		wantInvalid(t, doRequest(t, api.AdminHandler(), formRequest("DELETE", "/v1/rounds", body)), "name")
 	}
 	counts = []int{lease.MaxHistoriesForgottenPerCommand, 7}
 	got, _ := io.ReadAll(doRequest(t, api.AdminHandler(), formRequest("DELETE", "/v1/rounds", "prefix=a")).Body)

@@ -37,8 +37,8 @@ func TestConfigure_LowerLimits_KeepsExistingLeases(t *testing.T) {
 	r.want(r.do(release("db", "first")), OK)
 	r.wantHeld(r.do(second))
 
-	r.want(r.do(acquire("new", "new", short)), InvalidTTL)
-	r.want(r.do(create(otherExplicitLease, short)), InvalidTTL)
+	r.wantInvalid(r.do(acquire("new", "new", short)), "ttl")
+	r.wantInvalid(r.do(create(otherExplicitLease, short)), "ttl")
 	r.want(r.do(acquire("new", "new")), TooManyLeases)
 	r.want(r.do(create(otherExplicitLease)), TooManyLeases)
 	r.want(r.do(acquire("new", explicitLease)), TooManyLeases) // its claim needs additional bytes

@@ -21,7 +21,7 @@ func TestApply_BeforeBootstrap_RejectsCommands(t *testing.T) {
 		{Op: OpConfigure, Settings: &Settings{MinTTL: time.Second}, MinToken: 1 << 53},
 		{Op: OpOpenSession, NodeName: "\x00"},
 	}})
-	want := []Code{OK, NotBootstrapped, OK, InvalidToken, InvalidRequest}
+	want := []Code{OK, NotBootstrapped, OK, InvalidRequest, InvalidRequest}
 	for i, code := range want {
 		if results[i].Code != code {
 			t.Errorf("command %d: %q, want %q", i, results[i].Code, code)

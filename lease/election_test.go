@@ -25,7 +25,7 @@ func TestElection_OneLeaderPerToken_TokensIncrease(t *testing.T) {
 	if second.ClaimValue != "b:80" || second.Token <= first.Token {
 		t.Fatalf("%+v after %+v", second, first)
 	}
-	r.want(r.do(campaign("sched", "c", shared)), InvalidLimit) // an election never has two leaders
+	r.wantInvalid(r.do(campaign("sched", "c", shared)), "limit") // an election never has two leaders
 }
 
 func TestElection_Standby_KeepsFullTTLAndRenews(t *testing.T) {

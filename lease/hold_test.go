@@ -279,9 +279,9 @@ func TestApply_DoesNotDependOnUnicodeTables(t *testing.T) {
 	}
 	r := newFixture(t)
 	r.wantHeld(r.do(acquire("db", "a", owner(unassigned))))
-	r.want(r.do(acquire("db", "b", owner("a\x00"))), InvalidOwner)
-	r.want(r.do(acquire("db", "b", owner("a\u0085"))), InvalidOwner)
-	r.want(r.do(acquire("db", "b", owner("a\xff"))), InvalidOwner)
+	r.wantInvalid(r.do(acquire("db", "b", owner("a\x00"))), "owner")
+	r.wantInvalid(r.do(acquire("db", "b", owner("a\u0085"))), "owner")
+	r.wantInvalid(r.do(acquire("db", "b", owner("a\xff"))), "owner")
 }
 
 // Blocking queries are woken by events, so every change of a resource's index must emit one.

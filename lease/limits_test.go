@@ -11,8 +11,8 @@ import (
 func TestLimits_ComeFromClusterSettings(t *testing.T) {
 	t.Run("shortest ttl", func(t *testing.T) {
 		r := newFixture(t, func(s *Settings) { s.MinTTL = 5 * time.Second })
-		r.want(r.do(acquire("db", "a", ttl(5*time.Second-1))), InvalidTTL)
-		r.want(r.do(create(explicitLease, ttl(5*time.Second-1))), InvalidTTL)
+		r.wantInvalid(r.do(acquire("db", "a", ttl(5*time.Second-1))), "ttl")
+		r.wantInvalid(r.do(create(explicitLease, ttl(5*time.Second-1))), "ttl")
 		r.wantHeld(r.do(acquire("db", "a", ttl(5*time.Second))))
 	})
 	t.Run("waiters of a name", func(t *testing.T) {
@@ -117,47 +117,47 @@ func TestApply_InvalidCommand_ChangesNothing(t *testing.T) {
 	long := strings.Repeat("x", 5000)
 	for _, c := range []struct {
 		command Command
-		code    Code
+		param   string
 	}{
-		{acquire("", "a"), InvalidName},
-		{acquire("..", "a"), InvalidName},
-		{acquire("a\x00b", "a"), InvalidName},
-		{acquire(long[:MaxNameLen+1], "a"), InvalidName},
-		{with(acquire("db", "a"), []option{func(c *Command) { c.Lease = "short" }}), InvalidLease},
-		{with(acquire("db", "a"), []option{func(c *Command) { c.Lease = ID(long[:MaxLeaseIDLen+1]) }}), InvalidLease},
-		{with(acquire("db", "a"), []option{func(c *Command) { c.Lease = "not/for/a/lease/id/at/all" }}), InvalidLease},
-		{acquire("db", "a", owner("")), InvalidOwner},
-		{acquire("db", "a", owner("a\nb")), InvalidOwner},
-		{acquire("db", "a", owner("\xff")), InvalidOwner},
-		{acquire("db", "a", owner(long[:MaxOwnerLen+1])), InvalidOwner},
-		{acquire("db", "a", ttl(0)), InvalidTTL},
-		{acquire("db", "a", ttl(-time.Second)), InvalidTTL},
-		{acquire("db", "a", ttl(MaxTTL+1)), InvalidTTL},
-		{acquire("db", "a", limit(MaxHolders+1)), InvalidLimit},
-		{acquire("db", "a", round("")), InvalidRound},
-		{acquire("db", "a", round(long[:MaxRoundNameLen+1])), InvalidRound},
-		{acquire("db", "a", round("a\n")), InvalidRound},
-		{acquire("db", "a", round("mon"), runs(MaxRoundAttempts+1)), InvalidRound},
-		{acquire("db", "a", round("mon"), shared), InvalidRound},
-		{acquire("db", "a", round("mon"), extraNames("web")), InvalidRound},
-		{campaign("db", "a", round("mon")), InvalidRound},
-		{acquire("db", "a", metadata(MetadataPair{"b", ""}, MetadataPair{"a", ""})), InvalidMetadata},
-		{acquire("db", "a", metadata(MetadataPair{"a", ""}, MetadataPair{"a", ""})), InvalidMetadata},
-		{acquire("db", "a", metadata(MetadataPair{"", "x"})), InvalidMetadata},
-		{acquire("db", "a", metadata(MetadataPair{"a", long})), InvalidMetadata},
-		{campaign("db", "a", value(long)), InvalidValue},
-		{acquire("db", "a", value("v")), InvalidRequest},
-		{acquire("db", "a", func(c *Command) { c.Kind = 9 }), InvalidRequest},
-		{renew("db", "a", election, value("\x07")), InvalidValue},
-		{renew("db", "a", value("v")), InvalidRequest},
-		{forceRelease("db", 1, withMessage(long)), InvalidMessage},
-		{Command{Op: OpKeepAlive, Renewals: make([]Renewal, MaxRenewalsPerCommand+1)}, InvalidRequest},
-		{onLease(OpRevokeLease, "white space"), InvalidLease},
-		{Command{Op: 99}, InvalidRequest},
+		{acquire("", "a"), "name"},
+		{acquire("..", "a"), "name"},
+		{acquire("a\x00b", "a"), "name"},
+		{acquire(long[:MaxNameLen+1], "a"), "name"},
+		{with(acquire("db", "a"), []option{func(c *Command) { c.Lease = "short" }}), "lease"},
+		{with(acquire("db", "a"), []option{func(c *Command) { c.Lease = ID(long[:MaxLeaseIDLen+1]) }}), "lease"},
+		{with(acquire("db", "a"), []option{func(c *Command) { c.Lease = "not/for/a/lease/id/at/all" }}), "lease"},
+		{acquire("db", "a", owner("")), "owner"},
+		{acquire("db", "a", owner("a\nb")), "owner"},
+		{acquire("db", "a", owner("\xff")), "owner"},
+		{acquire("db", "a", owner(long[:MaxOwnerLen+1])), "owner"},
+		{acquire("db", "a", ttl(0)), "ttl"},
+		{acquire("db", "a", ttl(-time.Second)), "ttl"},
+		{acquire("db", "a", ttl(MaxTTL+1)), "ttl"},
+		{acquire("db", "a", limit(MaxHolders+1)), "limit"},
+		{acquire("db", "a", round("")), "round"},
+		{acquire("db", "a", round(long[:MaxRoundNameLen+1])), "round"},
+		{acquire("db", "a", round("a\n")), "round"},
+		{acquire("db", "a", round("mon"), runs(MaxRoundAttempts+1)), "round"},
+		{acquire("db", "a", round("mon"), shared), "round"},
+		{acquire("db", "a", round("mon"), extraNames("web")), "round"},
+		{campaign("db", "a", round("mon")), "round"},
+		{acquire("db", "a", metadata(MetadataPair{"b", ""}, MetadataPair{"a", ""})), "metadata"},
+		{acquire("db", "a", metadata(MetadataPair{"a", ""}, MetadataPair{"a", ""})), "metadata"},
+		{acquire("db", "a", metadata(MetadataPair{"", "x"})), "metadata"},
+		{acquire("db", "a", metadata(MetadataPair{"a", long})), "metadata"},
+		{acquire("db", "a", value("v")), "value"},
+		{campaign("db", "a", value(long)), "value"},
+		{acquire("db", "a", func(c *Command) { c.Kind = 9 }), "kind"},
+		{renew("db", "a", election, value("\x07")), "value"},
+		{renew("db", "a", value("v")), "value"},
+		{forceRelease("db", 1, withMessage(long)), "message"},
+		{Command{Op: OpKeepAlive, Renewals: make([]Renewal, MaxRenewalsPerCommand+1)}, "leases"},
+		{onLease(OpRevokeLease, "white space"), "lease"},
+		{Command{Op: 99}, ""},
 	} {
 		r := newFixture(t)
-		if got := r.do(c.command); got.Code != c.code {
-			t.Errorf("%+v: %q, want %q", c.command, got.Code, c.code)
+		if got := r.do(c.command); got.Code != InvalidRequest || got.InvalidParam != c.param {
+			t.Errorf("%+v: %q for %q, want invalid_request for %q", c.command, got.Code, got.InvalidParam, c.param)
 		}
 		if got := r.s.Counts(); got.Leases+got.LocksHeld+r.s.tombstones.len() != 0 {
 			t.Errorf("%+v: left something behind: %+v", c.command, got)

@@ -40,7 +40,7 @@ func ValidateNamePrefix(prefix string) *ValidationError {
 }
 
 func invalidName(format string, args ...any) *ValidationError {
-	return &ValidationError{InvalidName, "name", "name " + fmt.Sprintf(format, args...)}
+	return &ValidationError{"name", "name " + fmt.Sprintf(format, args...)}
 }
 
 // isForbiddenInName reports whether r could make a log or a terminal misrepresent a name, or shows that the name was

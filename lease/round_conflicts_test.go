@@ -255,7 +255,7 @@ func TestForgetRounds_NameOrPrefix_LetsOnlyThoseRunAgain(t *testing.T) {
 		r.do(release(lock, lock, exit(0)))
 	}
 	r.wantHeld(r.do(acquire("ac", "running", round("tue"))))
-	r.want(r.do(Command{Op: OpForgetRounds}), InvalidName)
+	r.wantInvalid(r.do(Command{Op: OpForgetRounds}), "name")
 	for i, c := range []Command{{Name: "aa"}, {Name: "a"}, {Prefix: "a"}} {
 		c.Op = OpForgetRounds
 		if got := r.do(c).RoundHistoriesForgotten; got != i {

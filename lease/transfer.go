@@ -139,7 +139,7 @@ func (s *stateWriter) confirmTransfer(cl *claim) {
 
 func (c *Command) validateTransfer() *ValidationError {
 	if c.Kind != KindElection {
-		return &ValidationError{Code: InvalidRequest, Param: "kind"}
+		return &ValidationError{Param: "kind"}
 	}
 	return cmp.Or(ValidateName(c.Name), successorRule.validate(c.Successor, isControlFreeUTF8),
 		messageRule.validate(c.Message, isControlFreeUTF8))

@@ -77,7 +77,7 @@ type RestoreOptions struct {
 	// Overwrite replaces an existing value even if it may be newer.
 	Overwrite bool
 	// Force raises the token counter even if that puts it more than a day ahead of the cluster's clock, which cannot be
-	// undone. Otherwise such a restore fails with [api.CodeInvalidToken].
+	// undone. Otherwise such a restore fails with [api.CodeInvalidRequest] for the parameter "last_token".
 	Force bool
 	// AllowOtherCluster merges a backup of another cluster even if this cluster has values or rounds of its own. Otherwise
 	// such a restore fails with [api.CodeClusterMismatch].

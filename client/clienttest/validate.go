@@ -18,57 +18,56 @@ func (c *claim) validate() *api.Problem {
 	r := &c.req
 	switch {
 	case c.ttl < time.Second || c.ttl > 24*time.Hour:
-		return newBadRequest(api.CodeInvalidTTL, "ttl must be from 1s to 24h")
+		return newBadRequest("ttl", "ttl must be from 1s to 24h")
 	case r.Limit < 0 || r.Limit > 10000:
-		return newBadRequest(api.CodeInvalidLimit, "limit must be from 1 to 10000")
+		return newBadRequest("limit", "limit must be from 1 to 10000")
 	case len(c.names) > 16:
-		return newBadRequest(api.CodeInvalidName, "at most 16 locks can be acquired in one request")
+		return newBadRequest("names", "at most 16 locks can be acquired in one request")
 	case len(slices.Compact(slices.Sorted(slices.Values(c.names)))) < len(c.names):
-		return newBadRequest(api.CodeInvalidName, "duplicate lock name")
+		return newBadRequest("names", "duplicate lock name")
 	}
 	for key, value := range r.Metadata {
 		if key == "" || !isPrintable(key+value) {
-			return newBadRequest(api.CodeInvalidMetadata, "metadata must be printable, and its keys must not be empty")
+			return newBadRequest("metadata", "metadata must be printable, and its keys must not be empty")
 		}
 	}
-	return cmp.Or(validateText(api.CodeInvalidOwner, "owner", r.Owner, 256), validateCandidateValue(r.Value),
+	return cmp.Or(validateText("owner", r.Owner, 256), validateCandidateValue(r.Value),
 		c.validateRound())
 }
 
 func (c *claim) validateRound() *api.Problem {
-	const code = api.CodeInvalidRound
 	r := &c.req
 	hasRoundOption := r.MaxAttempts != 0 || r.Rerun ||
 		cmp.Or(r.NextRunIn, r.Job, r.Schedule, r.PreviousSchedule, r.StartDelay, r.RetryWindow) != ""
 	window, _ := time.ParseDuration(r.RetryWindow)
 	switch {
 	case r.Round == "" && hasRoundOption:
-		return newBadRequest(code, "the options of a round require a round")
+		return newBadRequest("round", "the options of a round require a round")
 	case r.Round != "" && c.holderLimit() != 1:
-		return newBadRequest(code, "a round requires an exclusive lock")
+		return newBadRequest("round", "a round requires an exclusive lock")
 	case window != 0 && r.Schedule == "":
-		return newBadRequest(code, "retry_window requires a schedule")
+		return newBadRequest("schedule", "retry_window requires a schedule")
 	case window != 0 && (window < time.Second || window > 400*24*time.Hour):
-		return newBadRequest(code, "retry_window must be from 1s to 400 days")
+		return newBadRequest("retry_window", "retry_window must be from 1s to 400 days")
 	case r.MaxAttempts < 0 || r.MaxAttempts > 100:
-		return newBadRequest(code, "max_attempts must be from 1 to 100")
+		return newBadRequest("max_attempts", "max_attempts must be from 1 to 100")
 	case strings.HasPrefix(r.StartDelay, "-"):
-		return newBadRequest(code, "start_delay must not be negative")
+		return newBadRequest("start_delay", "start_delay must not be negative")
 	}
 	return cmp.Or(
-		validateText(code, "round", r.Round, 128),
-		validateText(code, "job", r.Job, 64),
-		validateText(code, "schedule", r.Schedule, 320),
-		validateText(code, "previous_schedule", r.PreviousSchedule, 320))
+		validateText("round", r.Round, 128),
+		validateText("job", r.Job, 64),
+		validateText("schedule", r.Schedule, 320),
+		validateText("previous_schedule", r.PreviousSchedule, 320))
 }
 
 func validateCandidateValue(value string) *api.Problem {
-	return validateText(api.CodeInvalidValue, "value", value, 1024)
+	return validateText("value", value, 1024)
 }
 
-func validateText(code, param, text string, maxBytes int) *api.Problem {
+func validateText(param, text string, maxBytes int) *api.Problem {
 	if len(text) > maxBytes || !isPrintable(text) {
-		return newBadRequest(code, fmt.Sprintf("%s must be at most %d bytes of printable UTF-8", param, maxBytes))
+		return newBadRequest(param, fmt.Sprintf("%s must be at most %d bytes of printable UTF-8", param, maxBytes))
 	}
 	return nil
 }
@@ -77,6 +76,8 @@ func isPrintable(s string) bool {
 	return !strings.ContainsFunc(s, func(r rune) bool { return !unicode.IsPrint(r) })
 }
 
-func newBadRequest(code, detail string) *api.Problem {
-	return newProblem(http.StatusBadRequest, code, detail)
+func newBadRequest(param, detail string) *api.Problem {
+	p := newProblem(http.StatusBadRequest, api.CodeInvalidRequest, detail)
+	p.Param = param
+	return p
 }

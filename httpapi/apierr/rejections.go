@@ -79,7 +79,7 @@ func rejectionCodeMessage(p *Problem) string {
 	if r.UnavailableNameIndex < len(p.LockNames) {
 		name = p.LockNames[r.UnavailableNameIndex]
 	}
-	switch {
+	switch invalid := r.Code == lease.InvalidRequest; {
 	case r.Code == lease.LockHeld && len(r.Holders) == 0:
 		return name + " is free, but an earlier multi-lock request is queued for it"
 	case r.Code == lease.LockHeld && len(p.LockNames) > 1:
@@ -101,11 +101,11 @@ func rejectionCodeMessage(p *Problem) string {
 	case r.Code == lease.ValueQuotaExceeded:
 		return fmt.Sprintf("lock values are limited to %d bytes in total; delete unused values, "+
 			"or raise max_state_mib (values may use a quarter of it)", r.ExceededLimit)
-	case len(p.LockNames) > 1 && r.Code == lease.InvalidLimit:
+	case len(p.LockNames) > 1 && invalid && r.InvalidParam == "limit":
 		return "multi-lock requests are always exclusive; omit " + r.InvalidParam
-	case r.Code == lease.InvalidRound:
+	case invalid && r.InvalidParam == "round":
 		return "a round requires a single exclusive lock; omit names, limit and mode"
-	case r.Code == lease.InvalidTTL && r.MinTTL > 0:
+	case invalid && r.MinTTL > 0:
 		return fmt.Sprintf("ttl must be at least %v in this cluster", r.MinTTL)
 	case r.Code == lease.LeaseMismatch && r.InvalidParam == "limit":
 		return "this lease already holds or waits for the lock with a different limit or mode; " +

@@ -31,7 +31,7 @@ func TestRejectionMessage_MultiLock_NamesHeldLock(t *testing.T) {
 }
 
 func TestRejectionMessage_MultiLockWithLimit_NamesParameter(t *testing.T) {
-	p := &Problem{Result: &lease.Result{Code: lease.InvalidLimit, InvalidParam: "limit"}, LockNames: []string{"a", "b"}}
+	p := &Problem{Result: &lease.Result{Code: lease.InvalidRequest, InvalidParam: "limit"}, LockNames: []string{"a", "b"}}
 	if got, want := rejectionMessage(p), "multi-lock requests are always exclusive; omit limit"; got != want {
 		t.Errorf("%q", got)
 	}

@@ -169,8 +169,5 @@ func TestParameters_DefinitionsAreComplete(t *testing.T) {
 		if p.parse(reflect.New(p.goType).Interface(), "\x00") == "" && !checkedLater && !binary {
 			t.Errorf("%s: every value is accepted", p.Name)
 		}
-		if apierr.Status(p.code) != http.StatusBadRequest {
-			t.Errorf("%s: code %s does not have the status 400", p.Name, p.code)
-		}
 	}
 }

@@ -65,7 +65,7 @@ func (m *silenceMeter) silence() time.Duration {
 // validateMaxSilence rejects a hold request whose silence limit is shorter than its TTL.
 func (pr *request) validateMaxSilence() *apierr.Problem {
 	if ttl := cmp.Or(pr.line.TTL, service.DefaultTTL); pr.line.MaxSilence != 0 && pr.line.MaxSilence < ttl {
-		return apierr.InvalidParam(lease.InvalidTTL, "max_silence",
+		return apierr.InvalidParam("max_silence",
 			fmt.Sprintf("max_silence must be at least the TTL (%v); to detect a frozen client sooner, lower ttl", ttl))
 	}
 	return nil

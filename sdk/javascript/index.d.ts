@@ -321,4 +321,6 @@ export class ForbiddenError extends SidelockError {
 /** The client or the sidecar rejected the call. Repeating it does not help. */
 export class InvalidRequestError extends SidelockError {
   readonly name: "InvalidRequestError";
+  /** The invalid parameter, if there is a single one. It is spelled as in the HTTP API, such as "max_hold". */
+  readonly param: string | undefined;
 }

@@ -28,7 +28,7 @@ func TestLimits_ChangedViaFollower_SurviveRestart(t *testing.T) {
 	want("max-leases 500 max-state-mib 64 min-ttl 10s", "--max-state-mib", "64", "--min-ttl", "10s")
 	follower.Put("/v1/leases/"+held.Lease).Want(t, 200)
 	follower.Post("/v1/leases", "ttl", "9s", "lease", held.Lease).Want(t, 200)
-	follower.Post("/v1/locks/new", "ttl", "9s").Want(t, 400, "invalid_ttl")
+	follower.Post("/v1/locks/new", "ttl", "9s").Want(t, 400, "invalid_request")
 
 	for _, n := range g.Nodes {
 		n.Kill()
@@ -38,6 +38,6 @@ func TestLimits_ChangedViaFollower_SurviveRestart(t *testing.T) {
 	}
 	g.AwaitReady()
 	want("max-leases 500 max-state-mib 64 min-ttl 10s")
-	follower.Post("/v1/locks/new", "ttl", "9s").Want(t, 400, "invalid_ttl")
+	follower.Post("/v1/locks/new", "ttl", "9s").Want(t, 400, "invalid_request")
 	follower.Post("/v1/locks/new", "ttl", "10s").Want(t, 201)
 }

@@ -6,7 +6,7 @@ const { anySignal, isAbortError, onAbort, sleepUnlessAborted } = require("./abor
 const { Block, Blocks, resourceKeys } = require("./block.js");
 const { now } = require("./clock.js");
 const {
-  LockHeldError, LockLostError, SidelockError, UnavailableError, errorFromProblem, invalidRequest,
+  InvalidRequestError, LockHeldError, LockLostError, SidelockError, UnavailableError, errorFromProblem,
 } = require("./errors.js");
 const { Grant, releaseAfterBlock } = require("./grant.js");
 const { Hold } = require("./hold.js");
@@ -150,7 +150,7 @@ class Client {
     await undefined; // the listeners of the grants must find the client closed
     const session = this.#session;
     session.closeDeadline = now() + this.#closeTimeout;
-    this.#closing.abort(invalidRequest("the client was closed", "client_closed"));
+    this.#closing.abort(new InvalidRequestError("the client was closed", { code: "client_closed" }));
     const blocks = new Map([...this.#blocks].map((block) => [block.hold, block]));
     await Promise.allSettled([...session.holds].map(async (hold) => {
       const block = blocks.get(hold);
@@ -164,7 +164,7 @@ class Client {
   }
 
   #checkOpen() {
-    if (this.#closed) throw invalidRequest("the client is closed", "client_closed");
+    if (this.#closed) throw new InvalidRequestError("the client is closed", { code: "client_closed" });
   }
 
   async #grant(kind, names, options) {

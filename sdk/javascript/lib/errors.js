@@ -27,7 +27,13 @@ class OutcomeUnknownError extends SidelockError {}
 class RoundDoneError extends SidelockError {}
 class RoundFailedError extends SidelockError {}
 class ForbiddenError extends SidelockError {}
-class InvalidRequestError extends SidelockError {}
+
+class InvalidRequestError extends SidelockError {
+  constructor(message, { code, param, cause } = {}) {
+    super(message, { code, cause });
+    this.param = param;
+  }
+}
 
 const errorClasses = {
   ForbiddenError,
@@ -42,7 +48,11 @@ const errorClasses = {
 };
 for (const [name, type] of Object.entries(errorClasses)) type.prototype.name = name;
 
-const invalidRequest = (message, code = "invalid_request") => new InvalidRequestError(message, { code });
+/** Returns the error for a call that the client rejects itself. option names the cause, if there is a single one. */
+function invalidRequest(message, option) {
+  const param = option?.replace(/(?<=[a-z])[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
+  return new InvalidRequestError(message, { code: "invalid_request", param });
+}
 
 /**
  * Reports whether a failed request is worth repeating. A problem is the body of an error response together with its
@@ -55,7 +65,7 @@ function isRetryable({ status, code }) {
 
 /** Returns the error for a problem. label names the lock or election. */
 function errorFromProblem(label, problem) {
-  const { status, code, cause } = problem;
+  const { status, code, param, cause } = problem;
   const message = `${label}: ${problem.detail || problem.title}`;
   if (code === "round_done") return new RoundDoneError(message, { code });
   if (code === "round_failed") return new RoundFailedError(message, { code });
@@ -68,7 +78,7 @@ function errorFromProblem(label, problem) {
   if (isRetryable(problem) || status === 429) {
     return new UnavailableError(message, { code: code ?? "unreachable", cause });
   }
-  return new InvalidRequestError(message, { code, cause });
+  return new InvalidRequestError(message, { code, param, cause });
 }
 
 module.exports = { ...errorClasses, errorFromProblem, invalidRequest, isRetryable };

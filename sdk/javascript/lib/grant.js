@@ -86,9 +86,9 @@ class Grant {
 
   async save(data) {
     if (data !== null && !isWellFormed(data) && !(data instanceof Uint8Array)) {
-      throw invalidRequest(`data must be a well-formed string, a Uint8Array, or null to delete, not ${inspect(data)}`);
+      throw invalidRequest(`data must be a well-formed string, a Uint8Array, or null to delete, not ${inspect(data)}`, "value");
     }
-    if (data !== null) checkSize("data", Buffer.byteLength(data), MAX_VALUE_BYTES, "invalid_value");
+    if (data !== null) checkSize("value", Buffer.byteLength(data), MAX_VALUE_BYTES);
     const path = this.#valuePath();
     const body = data === null ? undefined : { value_base64: Buffer.from(data).toString("base64") };
     // Every write is a compare-and-swap, so a delayed duplicate cannot overwrite a later write.
@@ -113,7 +113,7 @@ class Grant {
   async release(options) {
     const { exitCode } = parseOptions(schemas.release, options);
     if (exitCode !== undefined && this.#hold.round === undefined) {
-      throw invalidRequest("exitCode is the result of a round, but the lock was acquired without the round option");
+      throw invalidRequest("exitCode is the result of a round, but the lock was acquired without the round option", "exitCode");
     }
     await (this.#released ??= this.#release(exitCode));
   }

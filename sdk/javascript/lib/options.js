@@ -23,19 +23,19 @@ function duration(name, value) {
   const match = typeof value === "string" && /^(\d*\.?\d+(?:e[+-]?\d+)?)(ms|s|m|h)$/.exec(value);
   if (match) return Math.round(match[1] * UNIT_MS[match[2]]);
   const example = Number.isFinite(value) && value >= 0 ? `"${value}ms" or "${value}s"` : '"500ms", "30s", "5m" or "1h"';
-  throw invalidRequest(`${name} must be a duration with a unit, such as ${example}, not ${inspect(value)}`);
+  throw invalidRequest(`${name} must be a duration with a unit, such as ${example}, not ${inspect(value)}`, name);
 }
 
 function positiveDuration(name, value) {
   const ms = duration(name, value);
-  if (ms === 0) throw invalidRequest(`${name} must be at least 1ms; omit it for no limit`);
+  if (ms === 0) throw invalidRequest(`${name} must be at least 1ms; omit it for no limit`, name);
   return ms;
 }
 
 const durationOrOff = (name, value) => (value === "off" ? value : duration(name, value));
 
-const expect = (description, accepts, code) => (name, value) => {
-  if (!accepts(value)) throw invalidRequest(`${name} must be ${description}, not ${inspect(value)}`, code);
+const expect = (description, accepts) => (name, value) => {
+  if (!accepts(value)) throw invalidRequest(`${name} must be ${description}, not ${inspect(value)}`, name);
   return value;
 };
 
@@ -55,27 +55,27 @@ const stringMap = expect("a plain object of well-formed strings",
   (value) => isObject(value) && !(Symbol.iterator in value) && Object.entries(value).flat().every(isWellFormed));
 const resourceName = expect('1 to 255 bytes of UTF-8 without control characters, other than "." and ".."',
   (value) => isWellFormed(value) && !["", ".", ".."].includes(value) && !FORBIDDEN_IN_NAME.test(value) &&
-    Buffer.byteLength(value) <= MAX_NAME_BYTES,
-  "invalid_name");
+    Buffer.byteLength(value) <= MAX_NAME_BYTES);
 
-function checkSize(name, size, limit, code) {
-  if (size > limit) throw invalidRequest(`${name} must be at most ${limit} bytes, not ${size}`, code);
+/** Checks the size of an option in bytes, or that of the whole request if name is undefined. */
+function checkSize(name, size, limit) {
+  if (size > limit) throw invalidRequest(`${name ?? "the encoded request"} must be at most ${limit} bytes, not ${size}`, name);
 }
 
-const limited = (parse, limit, code) => (name, value) => {
-  checkSize(name, Buffer.byteLength(parse(name, value)), limit, code);
+const limited = (parse, limit) => (name, value) => {
+  checkSize(name, Buffer.byteLength(parse(name, value)), limit);
   return value;
 };
 
-const owner = limited(string, 256, "invalid_owner");
-const candidateValue = limited(string, 1024, "invalid_value");
+const owner = limited(string, 256);
+const candidateValue = limited(string, 1024);
 
 function metadata(name, value) {
   const entries = Object.entries(stringMap(name, value));
   if (entries.length > MAX_METADATA_KEYS) {
-    throw invalidRequest(`${name} must have at most ${MAX_METADATA_KEYS} keys, not ${entries.length}`, "invalid_metadata");
+    throw invalidRequest(`${name} must have at most ${MAX_METADATA_KEYS} keys, not ${entries.length}`, name);
   }
-  checkSize(name, Buffer.byteLength(entries.flat().join("")), MAX_METADATA_BYTES, "invalid_metadata");
+  checkSize(name, Buffer.byteLength(entries.flat().join("")), MAX_METADATA_BYTES);
   return Object.fromEntries(entries); // the caller may change the original while the request waits
 }
 
@@ -83,17 +83,17 @@ function metadata(name, value) {
 function checkAcquireSize(names, { metadata, owner, value, round, job }) {
   if (!metadata) return; // the other fields fit even if every character is escaped
   const size = Buffer.byteLength(JSON.stringify({ names, metadata, owner, value, round, job }));
-  checkSize("the encoded request", size + LINE_OVERHEAD_BYTES, MAX_LINE_BYTES);
+  checkSize(undefined, size + LINE_OVERHEAD_BYTES, MAX_LINE_BYTES);
 }
 
 function secret(name, value) {
-  if (!isWellFormed(value)) throw invalidRequest(`${name} must be a string`); // the value must not appear in a log
+  if (!isWellFormed(value)) throw invalidRequest(`${name} must be a string`, name); // the value must not appear in a log
   return value;
 }
 
 function resourceNames(name, value) {
   expect("a non-empty array", (names) => Array.isArray(names) && names.length > 0)(name, value);
-  if (value.length > MAX_NAMES) throw invalidRequest(`${name} must list at most ${MAX_NAMES} locks`, "invalid_name");
+  if (value.length > MAX_NAMES) throw invalidRequest(`${name} must list at most ${MAX_NAMES} locks`, name);
   return value.map((element) => resourceName("name", element));
 }
 
@@ -107,10 +107,10 @@ const lease = {
   signal,
 };
 const round = {
-  round: limited(nonEmptyString, 128, "invalid_round"),
+  round: limited(nonEmptyString, 128),
   maxAttempts: count,
   nextRunIn: duration,
-  job: limited(nonEmptyString, 64, "invalid_round"),
+  job: limited(nonEmptyString, 64),
 };
 const single = { limit: count, shared: boolean, ...round };
 
@@ -145,7 +145,7 @@ function parseOptions(schema, options = {}) {
   const parsed = {};
   for (const [name, value] of Object.entries(options)) {
     if (!Object.hasOwn(schema, name)) {
-      throw invalidRequest(`unknown option ${name}; the options are ${Object.keys(schema).join(", ")}`);
+      throw invalidRequest(`unknown option ${name}; the options are ${Object.keys(schema).join(", ")}`, name);
     }
     if (value !== undefined) parsed[name] = schema[name](name, value);
   }
@@ -154,10 +154,10 @@ function parseOptions(schema, options = {}) {
 
 /** Returns the TTL and the grace period, in milliseconds, that parsed options ask for. */
 function leaseTiming({ ttl = DEFAULT_TTL_MS, grace = Math.max(MIN_GRACE_MS, ttl / 20), maxSilence }) {
-  if (ttl < MIN_TTL_MS) throw invalidRequest(`ttl must be at least 1s, not ${ttl}ms`, "invalid_ttl");
-  if (grace > ttl / 2) throw invalidRequest(`grace must be at most half of the TTL, which is ${ttl}ms`, "invalid_ttl");
+  if (ttl < MIN_TTL_MS) throw invalidRequest(`ttl must be at least 1s, not ${ttl}ms`, "ttl");
+  if (grace > ttl / 2) throw invalidRequest(`grace must be at most half of the TTL, which is ${ttl}ms`, "grace");
   if (maxSilence !== "off" && maxSilence < ttl) {
-    throw invalidRequest(`maxSilence must be "off" or at least the TTL, which is ${ttl}ms`, "invalid_ttl");
+    throw invalidRequest(`maxSilence must be "off" or at least the TTL, which is ${ttl}ms`, "maxSilence");
   }
   return { ttl, grace };
 }

@@ -217,6 +217,13 @@ test("invalid arguments are rejected with a descriptive error", async (t) => {
   }
 });
 
+test("the client and the sidecar name an invalid parameter", async (t) => {
+  const { client } = newClient(t);
+  for (const [options, param] of [[{ maxHold: "0s" }, "max_hold"], [{ limit: 10_001 }, "limit"]]) {
+    await assert.rejects(client.lock("a", options), { code: "invalid_request", param });
+  }
+});
+
 test("credentials in the server's URL are rejected, and not repeated", () => {
   for (const server of ["http://me:1234@host", "me:1234@host", "ftp://me:1234@host", "http://me:1234/x@host"]) {
     assert.throws(() => new Client({ server }), ({ message }) => /credentials/.test(message) && !/1234/.test(message));

@@ -57,7 +57,12 @@ class LockTest(TestCase):
             for method in client.lock, client.campaign, client.leader, lambda name: client.lock_all(["a", name]):
                 with self.assertRaises(InvalidRequestError) as raised:
                     method(name)
-                self.assertEqual(raised.exception.code, "invalid_name")
+                self.assertEqual((raised.exception.code, raised.exception.param), ("invalid_request", "name"))
+
+    def test_rejection_by_sidecar_names_parameter(self):
+        with self.assertRaises(InvalidRequestError) as raised:
+            self.client.lock(self.name, limit=10_001)
+        self.assertEqual((raised.exception.code, raised.exception.param), ("invalid_request", "limit"))
 
     def test_invalid_priority_is_rejected(self):
         for priority in -1, 1001, 1.5, True:

@@ -118,7 +118,7 @@ func TestHoldStream(t *testing.T) {
 func TestErrors(t *testing.T) {
 	c, ctx := newTestClient(t), t.Context()
 	invalid := must(c.LockAcquireWithResponse(ctx, "unused", nil, AcquireRequest{Ttl: new("soon")})).ApplicationproblemJSON400
-	want(t, "code", invalid.Code, "invalid_ttl")
+	want(t, "code", invalid.Code, "invalid_request")
 	want(t, "param", *invalid.Param, "ttl")
 	want(t, "code", must(c.ValueGetWithResponse(ctx, "unused", nil)).ApplicationproblemJSON404.Code, "no_value")
 	forced := must(c.LockForceReleaseWithResponse(ctx, "unused", 1, ForceReleaseRequest{Message: "stuck"}))

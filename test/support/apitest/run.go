@@ -23,6 +23,7 @@ type Case struct {
 	RawRequest string // the bytes sent
 	WantStatus int
 	WantCode   string // problem code; empty on success or if net/http rejects the request
+	WantParam  string // the parameter that the problem names; not checked if empty
 	HalfClose  bool   // half-close the connection after sending Raw
 }
 
@@ -72,8 +73,8 @@ func runCase(t *testing.T, dial DialFunc, c Case, check *openapicheck.Checker) {
 	if resp.StatusCode != c.WantStatus {
 		t.Fatalf("status %d, want %d: %s", resp.StatusCode, c.WantStatus, body)
 	}
-	if got := problemCode(resp, body); got != c.WantCode {
-		t.Fatalf("code %q, want %q: %s", got, c.WantCode, body)
+	if got := parseProblem(resp, body); got.Code != c.WantCode || c.WantParam != "" && got.Param != c.WantParam {
+		t.Fatalf("code %q for %q, want %q for %q: %s", got.Code, got.Param, c.WantCode, c.WantParam, body)
 	}
 	checkResponseInvariants(t, resp, body)
 	u, err := url.Parse(target)
@@ -107,15 +108,15 @@ func checkResponseInvariants(t *testing.T, resp *http.Response, body []byte) {
 	}
 }
 
-func problemCode(resp *http.Response, body []byte) string {
+func parseProblem(resp *http.Response, body []byte) api.Problem {
 	if resp.Header.Get("Content-Type") != "application/problem+json" {
-		return ""
+		return api.Problem{}
 	}
 	var doc api.Problem
 	if err := json.Unmarshal(body, &doc); err != nil {
-		return "not JSON: " + err.Error()
+		return api.Problem{Code: "not JSON: " + err.Error()}
 	}
-	return doc.Code
+	return doc
 }
 
 func requestLine(raw string) (method, target string) {

@@ -58,11 +58,24 @@ class ForbiddenError(SidelockError):
 
 
 class InvalidRequestError(SidelockError, ValueError):
-    """An argument is invalid, or the client was used incorrectly. Retrying will not help."""
+    """An argument is invalid, or the client was used incorrectly. Retrying will not help.
+
+    Attributes:
+        param: The invalid parameter of a request, such as "ttl", or None if there is no single one.
+    """
+
+    def __init__(self, message: str, code: str | None = None, param: str | None = None) -> None:
+        super().__init__(message, code)
+        self.param = param
 
 
 class LostDuringSaveError(LockLostError, OutcomeUnknownError):
     """The lock was lost after an attempt to save a value got no response."""
+
+
+def invalid_param(param: str, rule: str) -> InvalidRequestError:
+    """Returns the error for a parameter that the client rejects itself. The message is param followed by rule."""
+    return InvalidRequestError(f"{param} {rule}", "invalid_request", param)
 
 
 def is_retryable(problem: Message) -> bool:
@@ -86,4 +99,4 @@ def error_from_problem(label: str, problem: Message) -> SidelockError:
         return ForbiddenError(message, code)
     if is_retryable(problem):
         return UnavailableError(message, code)
-    return InvalidRequestError(message, code)
+    return InvalidRequestError(message, code, problem.get("param"))

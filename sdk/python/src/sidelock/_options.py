@@ -13,7 +13,7 @@ from collections.abc import Iterable, Mapping
 from datetime import timedelta
 from typing import Literal, Union
 
-from ._errors import InvalidRequestError
+from ._errors import InvalidRequestError, invalid_param
 
 Duration = Union[float, timedelta]
 MaxSilence = Union[Duration, Literal["off"]]
@@ -47,16 +47,16 @@ def to_utf8(subject: str, text: str) -> bytes:
 
 def check_name(name: str) -> None:
     if not isinstance(name, str):
-        raise InvalidRequestError(f"name must be a string, not {name!r}", "invalid_name")
+        raise invalid_param("name", f"must be a string, not {name!r}")
     if name in ("", ".", "..") or _FORBIDDEN_IN_NAME.search(name) or len(name.encode()) > _MAX_NAME_BYTES:
         rule = 'must be 1 to 255 bytes of UTF-8 without control characters, and must not be "." or ".."'
-        raise InvalidRequestError(f"name {rule}: {name!r}", "invalid_name")
+        raise invalid_param("name", f"{rule}: {name!r}")
 
 
 def to_seconds(parameter: str, value: Duration) -> float:
     seconds = value.total_seconds() if isinstance(value, timedelta) else value
     if isinstance(seconds, bool) or not isinstance(seconds, (int, float)) or not 0 <= seconds < math.inf:
-        raise InvalidRequestError(f"{parameter} must be a non-negative number of seconds or a timedelta, not {value!r}")
+        raise invalid_param(parameter, f"must be a non-negative number of seconds or a timedelta, not {value!r}")
     return seconds
 
 
@@ -68,21 +68,21 @@ def max_hold_field(seconds: float) -> str:
     return f',"max_hold":"{max(1, math.ceil(1000 * seconds))}ms"' if seconds < _MAX_DURATION else ""
 
 
-def _check_sizes(label: str, owner: object, value: object, metadata: object) -> None:
+def _check_sizes(owner: object, value: object, metadata: object) -> None:
     if len(str(owner).encode()) > _MAX_OWNER_BYTES:
-        raise InvalidRequestError(f"{label}: owner must be at most 256 bytes")
+        raise invalid_param("owner", "must be at most 256 bytes")
     if value and len(str(value).encode()) > _MAX_CANDIDATE_VALUE_BYTES:
-        raise InvalidRequestError(f"{label}: value must be at most 1 KiB")
+        raise invalid_param("value", "must be at most 1 KiB")
     if metadata and isinstance(metadata, Mapping):
         size = sum(len(f"{key}{text}".encode()) for key, text in metadata.items())
         if size > _MAX_METADATA_BYTES or len(metadata) > _MAX_METADATA_KEYS:
-            raise InvalidRequestError(f"{label}: metadata must be at most 4 KiB and 64 keys")
+            raise invalid_param("metadata", "must be at most 4 KiB and 64 keys")
 
 
 def to_names(names: Iterable[str]) -> tuple[str, ...]:
     result = () if isinstance(names, str) else tuple(names)
     if not result:
-        raise InvalidRequestError(f"names must be a non-empty list of strings, not {names!r}")
+        raise invalid_param("names", f"must be a non-empty list of strings, not {names!r}")
     return result
 
 
@@ -93,7 +93,7 @@ def _to_max_silence(value: MaxSilence | None, kind: str, ttl: float) -> float:
     if value == "off":
         return math.inf
     if isinstance(value, str) or (seconds := to_seconds("max_silence", value)) < ttl:
-        raise InvalidRequestError(f'max_silence must be "off" or at least the TTL, which is {ttl} s, not {value!r}')
+        raise invalid_param("max_silence", f'must be "off" or at least the TTL, which is {ttl} s, not {value!r}')
     return seconds
 
 
@@ -125,13 +125,13 @@ class Spec:
         self.next_run_in = None if next_run_in is None else to_seconds("next_run_in", next_run_in)
         self.grace = max(0.05, self.ttl / 20) if grace is None else to_seconds("grace", grace)
         if grace is not None and self.grace > self.ttl / 2:
-            raise InvalidRequestError(f"grace must be at most half of the TTL, which is {self.ttl} s")
+            raise invalid_param("grace", f"must be at most half of the TTL, which is {self.ttl} s")
         self.max_hold = math.inf if max_hold is None else to_seconds("max_hold", max_hold)
         if not self.max_hold:
-            raise InvalidRequestError("max_hold must be positive; pass None for no limit")
+            raise invalid_param("max_hold", "must be positive; pass None for no limit")
         self.max_silence = _to_max_silence(max_silence, kind, self.ttl)
         if type(priority) is not int or not 0 <= priority <= _MAX_PRIORITY:
-            raise InvalidRequestError(f"priority must be an integer from 0 to {_MAX_PRIORITY}, not {priority!r}")
+            raise invalid_param("priority", f"must be an integer from 0 to {_MAX_PRIORITY}, not {priority!r}")
         self.has_round = parameters.get("round") is not None
         self.is_nested = False
 
@@ -153,7 +153,7 @@ class Spec:
         except (TypeError, ValueError) as error:
             raise InvalidRequestError(f"{self.label}: an argument has the wrong type: {given!r}") from error
         size = len(to_utf8(f"{self.label}: an argument", self._acquire_fields))
-        _check_sizes(self.label, owner, given.get("value"), given.get("metadata"))
+        _check_sizes(owner, given.get("value"), given.get("metadata"))
         if size > _MAX_REQUEST_BYTES:
             raise InvalidRequestError(f"{kind} request exceeds 16 KiB; pass fewer names or less metadata")
 

@@ -20,6 +20,7 @@ from ._errors import (
     SidelockError,
     UnavailableError,
     error_from_problem,
+    invalid_param,
     is_retryable,
 )
 from ._hold import Hold
@@ -181,9 +182,9 @@ class ValueStore:
     def save(self, data: bytes | str | None, check: Check) -> None:
         data = to_utf8(f"{self._hold.spec.label}: value", data) if isinstance(data, str) else data
         if not isinstance(data, (bytes, bytearray, memoryview, type(None))):
-            raise InvalidRequestError(f"{self._hold.spec.label}: value must be str, bytes or None, not {data!r}")
+            raise invalid_param("value", f"must be str, bytes or None, not {data!r}")
         if data is not None and memoryview(data).nbytes > _MAX_VALUE_BYTES:
-            raise InvalidRequestError(f"{self._hold.spec.label}: value exceeds 32 KiB; save a reference to it instead")
+            raise invalid_param("value", "exceeds 32 KiB; save a reference to it instead")
         body = None if data is None else {"value_base64": base64.b64encode(data).decode()}
         in_doubt = False
         try:

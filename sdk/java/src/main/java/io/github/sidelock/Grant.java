@@ -240,7 +240,7 @@ public class Grant implements AutoCloseable {
      *     client was closed or the thread was interrupted
      */
     public void release(int exitCode) {
-        LockOptions.require(exitCode >= 0 && exitCode <= 255, "exitCode must be between 0 and 255");
+        LockOptions.require(exitCode >= 0 && exitCode <= 255, "exit_code", "exitCode must be between 0 and 255");
         release(exitCode, hold.options.hasRound());
     }
 

@@ -20,54 +20,55 @@ final class Limits {
     private Limits() {}
 
     static String checkOwner(String owner) {
-        return checkText("invalid_owner", "owner", owner, MAX_OWNER_BYTES);
+        return checkText("owner", owner, MAX_OWNER_BYTES);
     }
 
     static String checkCandidateValue(String value) {
-        return checkText("invalid_value", "value", value, MAX_CANDIDATE_VALUE_BYTES);
+        return checkText("value", value, MAX_CANDIDATE_VALUE_BYTES);
     }
 
     static String checkRound(String round) {
-        return checkText("invalid_round", "round", round, MAX_ROUND_BYTES);
+        return checkText("round", round, MAX_ROUND_BYTES);
     }
 
     static String checkJob(String job) {
-        return checkText("invalid_round", "job", job, MAX_JOB_BYTES);
+        return checkText("job", job, MAX_JOB_BYTES);
     }
 
     static Map<String, String> checkMetadata(Map<String, String> metadata) {
         if (metadata.size() > MAX_METADATA_KEYS) {
-            throw new InvalidRequestException("invalid_metadata",
+            throw new InvalidRequestException("invalid_request", "metadata",
                 "metadata must have at most " + MAX_METADATA_KEYS + " keys, not " + metadata.size(), null);
         }
         long size = 0;
         for (var entry : metadata.entrySet()) {
             size += countBytes("metadata", entry.getKey()) + countBytes("metadata", entry.getValue());
         }
-        checkSize("invalid_metadata", "metadata", size, MAX_METADATA_BYTES);
+        checkSize("metadata", size, MAX_METADATA_BYTES);
         return metadata;
     }
 
     static void checkLine(Map<String, Object> fields) {
         long size = Json.encode(fields).getBytes(StandardCharsets.UTF_8).length + LINE_OVERHEAD_BYTES;
-        checkSize("invalid_request", "the encoded request", size, MAX_LINE_BYTES);
+        checkSize("", size, MAX_LINE_BYTES);
     }
 
-    private static String checkText(String code, String parameter, String text, int limit) {
-        checkSize(code, parameter, countBytes(parameter, text), limit);
+    private static String checkText(String parameter, String text, int limit) {
+        checkSize(parameter, countBytes(parameter, text), limit);
         return text;
     }
 
-    private static void checkSize(String code, String parameter, long size, int limit) {
+    private static void checkSize(String parameter, long size, int limit) {
         if (size > limit) {
-            throw new InvalidRequestException(code,
-                parameter + " must be at most " + limit + " bytes, not " + size, null);
+            var subject = parameter.isEmpty() ? "the encoded request" : parameter;
+            throw new InvalidRequestException("invalid_request", parameter,
+                subject + " must be at most " + limit + " bytes, not " + size, null);
         }
     }
 
     /** Also rejects an unpaired surrogate, which the JDK would silently encode as "?". */
     private static long countBytes(String parameter, String text) {
-        LockOptions.require(StandardCharsets.UTF_8.newEncoder().canEncode(text),
+        LockOptions.require(StandardCharsets.UTF_8.newEncoder().canEncode(text), parameter,
             parameter + " contains an unpaired surrogate");
         return text.getBytes(StandardCharsets.UTF_8).length;
     }

@@ -137,9 +137,9 @@ public final class LockOptions {
         return (nanos + BootClock.MILLISECOND - 1) / BootClock.MILLISECOND + "ms";
     }
 
-    static void require(boolean condition, String message) {
+    static void require(boolean condition, String param, String message) {
         if (!condition) {
-            throw new InvalidRequestException("invalid_request", message, null);
+            throw new InvalidRequestException("invalid_request", param, message, null);
         }
     }
 
@@ -169,7 +169,7 @@ public final class LockOptions {
          * seconds. It does not limit the duration of the work, because the sidecar renews the lock.
          */
         public Builder ttl(Duration ttl) {
-            require(ttl.compareTo(Duration.ofSeconds(1)) >= 0 && ttl.compareTo(Duration.ofHours(24)) <= 0,
+            require(ttl.compareTo(Duration.ofSeconds(1)) >= 0 && ttl.compareTo(Duration.ofHours(24)) <= 0, "ttl",
                 "ttl must be between 1 second and 24 hours");
             this.ttl = ttl;
             return this;
@@ -177,7 +177,7 @@ public final class LockOptions {
 
         /** Sets how long to wait in the queue. By default, {@code tryLock} does not wait and others wait forever. */
         public Builder maxWait(Duration maxWait) {
-            require(!maxWait.isNegative(), "maxWait must not be negative");
+            require(!maxWait.isNegative(), "wait", "maxWait must not be negative");
             this.maxWait = maxWait;
             return this;
         }
@@ -187,7 +187,7 @@ public final class LockOptions {
          * The default is 5% of the TTL, and the maximum is half of it.
          */
         public Builder grace(Duration grace) {
-            require(!grace.isNegative() && !grace.isZero(), "grace must be positive");
+            require(!grace.isNegative() && !grace.isZero(), "grace", "grace must be positive");
             this.grace = grace;
             return this;
         }
@@ -198,7 +198,8 @@ public final class LockOptions {
          * and no limit for a lock.
          */
         public Builder maxSilence(Duration maxSilence) {
-            require(maxSilence.compareTo(Duration.ofHours(24)) <= 0, "maxSilence must be at most 24 hours");
+            require(maxSilence.compareTo(Duration.ofHours(24)) <= 0, "max_silence",
+                "maxSilence must be at most 24 hours");
             this.maxSilence = maxSilence;
             return this;
         }
@@ -215,7 +216,7 @@ public final class LockOptions {
          * the process is frozen. The default is no limit.
          */
         public Builder maxHold(Duration maxHold) {
-            require(!maxHold.isNegative() && !maxHold.isZero(), "maxHold must be positive");
+            require(!maxHold.isNegative() && !maxHold.isZero(), "max_hold", "maxHold must be positive");
             this.maxHold = maxHold;
             return this;
         }
@@ -227,14 +228,14 @@ public final class LockOptions {
          * <p>Beta: priorities may change in a minor release.
          */
         public Builder priority(int priority) {
-            require(priority >= 0 && priority <= MAX_PRIORITY, "priority must be between 0 and 1000");
+            require(priority >= 0 && priority <= MAX_PRIORITY, "priority", "priority must be between 0 and 1000");
             this.priority = priority;
             return this;
         }
 
         /** Makes the lock a semaphore with at most this many holders. The lowest limit of all holders applies. */
         public Builder limit(int limit) {
-            require(limit > 0, "limit must be at least 1; use shared() for no limit");
+            require(limit > 0, "limit", "limit must be at least 1; use shared() for no limit");
             this.limit = limit;
             return this;
         }
@@ -264,21 +265,21 @@ public final class LockOptions {
          * <p>Beta: rounds and their options may change in a minor release.
          */
         public Builder round(String round) {
-            require(!round.isEmpty(), "round must not be empty");
+            require(!round.isEmpty(), "round", "round must not be empty");
             this.round = Limits.checkRound(round);
             return this;
         }
 
         /** Sets how many times the round may run until it succeeds. The default is 1. */
         public Builder maxAttempts(int maxAttempts) {
-            require(maxAttempts > 0, "maxAttempts must be at least 1");
+            require(maxAttempts > 0, "max_attempts", "maxAttempts must be at least 1");
             this.maxAttempts = maxAttempts;
             return this;
         }
 
         /** Sets the time until the next round is due, for display and alerts. */
         public Builder nextRunIn(Duration nextRunIn) {
-            require(!nextRunIn.isNegative() && !nextRunIn.isZero(), "nextRunIn must be positive");
+            require(!nextRunIn.isNegative() && !nextRunIn.isZero(), "next_run_in", "nextRunIn must be positive");
             this.nextRunIn = nextRunIn;
             return this;
         }
@@ -288,17 +289,19 @@ public final class LockOptions {
          * {@link InvalidRequestException} with the code {@code round_conflict}.
          */
         public Builder job(String job) {
-            require(!job.isEmpty(), "job must not be empty");
+            require(!job.isEmpty(), "job", "job must not be empty");
             this.job = Limits.checkJob(job);
             return this;
         }
 
         /** Returns the options. */
         public LockOptions build() {
-            require(grace == null || grace.compareTo(ttl.dividedBy(2)) <= 0, "grace must be at most half of the TTL");
-            require(maxSilence == null || maxSilence.compareTo(ttl) >= 0, "maxSilence must be at least the TTL");
-            require(!shared || limit == 0, "a shared lock has no limit; set only one of them");
-            require(round != null || maxAttempts == 0 && nextRunIn == null && job == null,
+            require(grace == null || grace.compareTo(ttl.dividedBy(2)) <= 0, "grace",
+                "grace must be at most half of the TTL");
+            require(maxSilence == null || maxSilence.compareTo(ttl) >= 0, "max_silence",
+                "maxSilence must be at least the TTL");
+            require(!shared || limit == 0, "limit", "a shared lock has no limit; set only one of them");
+            require(round != null || maxAttempts == 0 && nextRunIn == null && job == null, "round",
                 "maxAttempts, nextRunIn and job need a round");
             return new LockOptions(this);
         }

@@ -106,6 +106,6 @@ record Message(int status, Map<?, ?> fields) {
         } else if (isTransient()) {
             return new UnavailableException(code(), text, null);
         }
-        return new InvalidRequestException(code(), text, null);
+        return new InvalidRequestException(code(), string("param"), text, null);
     }
 }

@@ -22,7 +22,8 @@ record Resource(String kind, List<String> names) {
         for (var name : names) {
             if (name.isEmpty() || name.equals(".") || name.equals("..") || FORBIDDEN_IN_NAME.matcher(name).find()
                     || name.getBytes(StandardCharsets.UTF_8).length > MAX_NAME_BYTES) {
-                throw new InvalidRequestException("invalid_name", "the name of the " + kind + " must be 1 to 255 bytes"
+                throw new InvalidRequestException("invalid_request", "name",
+                    "the name of the " + kind + " must be 1 to 255 bytes"
                     + " of UTF-8 without control characters, and must not be \".\" or \"..\"", null);
             }
         }

@@ -114,7 +114,7 @@ public class SidelockClient implements AutoCloseable {
      * together. It throws the same exceptions as {@link #lock(String, LockOptions)}.
      */
     public Grant lockAll(Collection<String> names, LockOptions options) throws InterruptedException {
-        LockOptions.require(!names.isEmpty(), "names must not be empty");
+        LockOptions.require(!names.isEmpty(), "names", "names must not be empty");
         var resource = new Resource("lock", List.copyOf(names));
         return acquire(resource, options, options.maxWaitNanos(BootClock.FOREVER), Map.of("owner", owner));
     }
@@ -210,7 +210,8 @@ public class SidelockClient implements AutoCloseable {
         if (Thread.interrupted()) {
             throw new InterruptedException();
         }
-        LockOptions.require(!options.hasPriority() || resource.kind().equals("election"), "a lock has no priority");
+        LockOptions.require(!options.hasPriority() || resource.kind().equals("election"), "priority",
+            "a lock has no priority");
         var hold = new Hold(manager, resource, options, wait, extraFields);
         Supplier<SidelockException> error;
         try {
@@ -357,7 +358,8 @@ public class SidelockClient implements AutoCloseable {
          * that have entered the queue.
          */
         public Builder retryTimeout(Duration retryTimeout) {
-            LockOptions.require(!retryTimeout.isNegative() && !retryTimeout.isZero(), "retryTimeout must be positive");
+            LockOptions.require(!retryTimeout.isNegative() && !retryTimeout.isZero(), "retry_timeout",
+                "retryTimeout must be positive");
             this.retryTimeout = retryTimeout;
             return this;
         }
@@ -367,7 +369,7 @@ public class SidelockClient implements AutoCloseable {
          * seconds. A grant that is still in use by then is lost and left to expire.
          */
         public Builder closeTimeout(Duration closeTimeout) {
-            LockOptions.require(!closeTimeout.isNegative(), "closeTimeout must not be negative");
+            LockOptions.require(!closeTimeout.isNegative(), "close_timeout", "closeTimeout must not be negative");
             this.closeTimeout = closeTimeout;
             return this;
         }

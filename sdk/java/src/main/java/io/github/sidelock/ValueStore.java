@@ -43,7 +43,8 @@ final class ValueStore {
 
     /** Saves the value, or deletes it if it is null. */
     void write(Grant grant, byte[] value) throws InterruptedException {
-        LockOptions.require(value == null || value.length <= MAX_VALUE_BYTES, "a value must not exceed 32 KiB");
+        LockOptions.require(value == null || value.length <= MAX_VALUE_BYTES, "value",
+            "a value must not exceed 32 KiB");
         var body = value == null ? "" : Json.encode(Map.of("value_base64", Base64.getEncoder().encodeToString(value)));
         lock.lockInterruptibly();
         try {
@@ -71,7 +72,8 @@ final class ValueStore {
 
     /** Retries a request until it returns 200, no_value or version_mismatch. */
     private Message request(Grant grant, String method, String query, String body) throws InterruptedException {
-        LockOptions.require(hold.resource.names().size() == 1, "only a single lock has a value, not several together");
+        LockOptions.require(hold.resource.names().size() == 1, "names",
+            "only a single lock has a value, not several together");
         for (;; grant.awaitLoss(RETRY_BACKOFF)) {
             grant.check();
             var response = attempt(method, "/v1/values/" + hold.resource.pathSegment() + query, body);

@@ -42,12 +42,18 @@ public class ConfigurationTest {
     }
 
     @Test
+    public void rejectionBySidecarNamesTheParameter() throws Exception {
+        var problem = Message.parseBody(400, "{\"code\":\"invalid_request\",\"param\":\"limit\"}");
+        assertEquals("limit", ((InvalidRequestException) problem.toException("lock a")).param());
+    }
+
+    @Test
     public void invalidNamesAreRejectedBeforeTheyAreSent() {
         var client = SidelockClient.builder().server("127.0.0.1:1").build();
         for (var name : List.of(
                 "", ".", "..", "a\n", "a\u0085", "a\u202e", "a\ud800", "\udc80", "\ufffd", "\u00e9".repeat(128))) {
-            assertEquals("invalid_name", assertThrows(InvalidRequestException.class, () -> client.lock(name)).code());
-            assertEquals("invalid_name", assertThrows(InvalidRequestException.class, () -> client.leader(name)).code());
+            assertEquals("name", assertThrows(InvalidRequestException.class, () -> client.lock(name)).param());
+            assertEquals("name", assertThrows(InvalidRequestException.class, () -> client.leader(name)).param());
         }
     }
 
