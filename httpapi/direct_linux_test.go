@@ -148,7 +148,7 @@ func TestPipeline_ClosedRightAfterAbandon_DoesNotRelease(t *testing.T) {
 			}
 			s := holdOpeners["pipeline"](t, conn, socketid.Unix("socket"))
 			pipelineClient{s}.send(strings.Repeat(`{"id":2,"op":"keepalive"}`+"\n", backlog) +
-				`{"id":3,"op":"abandon","request_id":1}`)
+				`{"id":3,"op":"abandon","request_id":"1"}`) // a late line has the same syntax as any other
 			conn.Close()
 			wantEffectOfClose(t, s, h, "release", "released") // MarkReleased, which sends nothing to the cluster
 		})

@@ -52,6 +52,41 @@ func TestDecode_QueryFormAndJSON_AreEquivalent(t *testing.T) {
 	}
 }
 
+func TestDecode_JSONStringOrInteger_EqualsForm(t *testing.T) {
+	for body, form := range map[string]string{
+		`{"token":"1763846400000042","limit":"2"}`:        "token=1763846400000042&limit=2",
+		`{"owner":4711,"value":-12345678901234567890123}`: "owner=4711&value=-12345678901234567890123",
+		`{"round":1,"rerun":"true"}`:                      "round=1&rerun=true",
+		`{"round":"1.5","rerun":0}`:                       "round=1.5&rerun=0",
+		`{"names":["a", 5 ]}`:                             "names=a&names=5",
+		`{"names":"a","wait":0}`:                          "names=a&wait=0",
+		`{"metadata":{"pid": 7 }}`:                        "metadata.pid=7",
+		`{"metadata": [ ] }`:                              `{"metadata":{}}`,
+	} {
+		got, p := decodeString("", jsonMediaType, body)
+		want, _ := decodeString("", formMediaType, form)
+		if p != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("%s: got %+v and problem %v, want %+v", body, got, p, want)
+		}
+	}
+}
+
+func TestDecode_FloatingPointNumber_IsRejected(t *testing.T) {
+	for _, number := range []string{"1.0", "1e0", "1E2", "1.5", "1.7988671878477e+15"} {
+		for param, value := range map[string]string{
+			"token": number, "value": number, "rerun": number, "names": "[" + number + "]", "metadata": `{"a":` + number + "}",
+		} {
+			_, p := decodeString("", jsonMediaType, `{"`+param+`":`+value+"}")
+			if p == nil || p.Param != param || !strings.Contains(p.Detail, "as a string") {
+				t.Errorf("%s is %s: got %v, want advice to send a string", param, value, p)
+			}
+		}
+		if _, p := decodeString("", jsonMediaType, `{"token":"`+number+`"}`); p == nil {
+			t.Errorf("the token %q was accepted", number)
+		}
+	}
+}
+
 func TestDecode_InvalidParameter_IsNamed(t *testing.T) {
 	for _, tc := range []struct{ query, body, param, detail string }{
 		{"tll=1s", "", "tll", `unknown parameter "tll"`},
@@ -61,8 +96,9 @@ func TestDecode_InvalidParameter_IsNamed(t *testing.T) {
 		{"ttl=15s", `{"ttl":"15s"}`, "ttl", "duplicate parameter ttl"},
 		{"", `{"ttl":null}`, "ttl", "ttl is null"},
 		{"", `{"owner":"a` + "\xff" + `"}`, "", "owner"},
-		{"", `{"ttl":15}`, "ttl", "string in JSON"},
-		{"", `{"limit":"1"}`, "limit", "without quotes"},
+		{"", `{"ttl":15}`, "ttl", "15 needs a unit: 15s"},
+		{"", `{"limit":true}`, "limit", "must be an integer"},
+		{"", `{"owner":false}`, "owner", "must be a string"},
 		{"", `{"ttl":"15s"} x`, "", "after top-level value"},
 		{"wait", "", "wait", "is not a duration"},
 		{"ttl=1s;wait=1s", "", "", "semicolon"},
