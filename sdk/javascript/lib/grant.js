@@ -86,7 +86,8 @@ class Grant {
 
   async save(data) {
     if (data !== null && !isWellFormed(data) && !(data instanceof Uint8Array)) {
-      throw invalidRequest(`data must be a well-formed string, a Uint8Array, or null to delete, not ${inspect(data)}`, "value");
+      throw invalidRequest(`data must be a well-formed string, a Uint8Array, or null to delete, not ${inspect(data)}`,
+        "value");
     }
     if (data !== null) checkSize("value", Buffer.byteLength(data), MAX_VALUE_BYTES);
     const path = this.#valuePath();
@@ -113,7 +114,8 @@ class Grant {
   async release(options) {
     const { exitCode } = parseOptions(schemas.release, options);
     if (exitCode !== undefined && this.#hold.round === undefined) {
-      throw invalidRequest("exitCode is the result of a round, but the lock was acquired without the round option", "exitCode");
+      throw invalidRequest("exitCode is the result of a round, but the lock was acquired without the round option",
+        "exitCode");
     }
     await (this.#released ??= this.#release(exitCode));
   }

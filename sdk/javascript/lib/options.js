@@ -45,7 +45,6 @@ const isWellFormed = (value) => typeof value === "string" && !UNPAIRED_SURROGATE
 const string = expect("a well-formed string", isWellFormed);
 const nonEmptyString = expect("a non-empty, well-formed string", (value) => isWellFormed(value) && value !== "");
 const boolean = expect("a boolean", (value) => typeof value === "boolean");
-const callback = expect("a function", (value) => typeof value === "function");
 const count = expect("a positive integer", (value) => Number.isSafeInteger(value) && value > 0);
 const exitCode = expect("an integer from 0 to 255", (value) => Number.isInteger(value) && value >= 0 && value < 256);
 const priority = expect("an integer from 0 to 1000", (value) => Number.isInteger(value) && value >= 0 && value <= 1000);
@@ -59,7 +58,8 @@ const resourceName = expect('1 to 255 bytes of UTF-8 without control characters,
 
 /** Checks the size of an option in bytes, or that of the whole request if name is undefined. */
 function checkSize(name, size, limit) {
-  if (size > limit) throw invalidRequest(`${name ?? "the encoded request"} must be at most ${limit} bytes, not ${size}`, name);
+  const subject = name ?? "the encoded request";
+  if (size > limit) throw invalidRequest(`${subject} must be at most ${limit} bytes, not ${size}`, name);
 }
 
 const limited = (parse, limit) => (name, value) => {
@@ -86,8 +86,13 @@ function checkAcquireSize(names, { metadata, owner, value, round, job }) {
   checkSize(undefined, size + LINE_OVERHEAD_BYTES, MAX_LINE_BYTES);
 }
 
+function callback(description, value) {
+  if (typeof value !== "function") throw invalidRequest(`${description} must be a function, not ${inspect(value)}`);
+  return value;
+}
+
 function secret(name, value) {
-  if (!isWellFormed(value)) throw invalidRequest(`${name} must be a string`, name); // the value must not appear in a log
+  if (!isWellFormed(value)) throw invalidRequest(`${name} must be a string`, name); // the value must not be logged
   return value;
 }
 

@@ -11,7 +11,7 @@ class SidelockError(Exception):
     """The base class of all errors that this package raises.
 
     Attributes:
-        code: A machine-readable code, such as "wait_timeout", or None if no response caused the error.
+        code: A machine-readable code, such as "wait_timeout", or None if the API has none for the error.
     """
 
     def __init__(self, message: str, code: str | None = None) -> None:
