@@ -1,9 +1,13 @@
 package cli
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"time"
 
+	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/cli/internal/display"
 	"github.com/sidelock/sidelock/client/admin"
 )
@@ -14,10 +18,18 @@ type leaveCommand struct {
 }
 
 const leaveHelp = `Make an ephemeral node give up its vote because it is about to stop. The command
-returns immediately, and the node serves its clients until it stops. Use it as
-the sidecar's preStop hook on Kubernetes.`
+waits up to 20 s for that, and the node serves its clients until it stops. Use
+it as the sidecar's preStop hook on Kubernetes.`
 
-// Run asks the node to start leaving. It does not wait until the node has been replaced.
+const (
+	// demotionTimeout is how long `sidelock leave` waits for the node to lose its vote. Kubernetes sends no SIGTERM while
+	// the hook runs, so if all pods are deleted together, the last voter is still there when their replacements start.
+	demotionTimeout      = 20 * time.Second
+	demotionPollInterval = 250 * time.Millisecond
+)
+
+// Run asks the node to start leaving, and waits until it no longer votes. It also succeeds if the node still votes after
+// demotionTimeout, because that is normal when an application is scaled to zero.
 func (l *leaveCommand) Run(ctx context.Context, inv *invocation) error {
 	cl, err := l.adminClient(ctx, inv)
 	if err != nil {
@@ -30,8 +42,31 @@ func (l *leaveCommand) Run(ctx context.Context, inv *invocation) error {
 	if err != nil {
 		return err
 	}
-	inv.out.printLine("%s is leaving the cluster, and serves its clients until it stops.", display.ReplaceUnprintable(node.Name))
+	name := display.ReplaceUnprintable(node.Name)
+	inv.out.printLine("%s is leaving the cluster, and serves its clients until it stops.", name)
+	votes, err := inv.awaitDemotion(ctx, cl)
+	switch {
+	case err != nil:
+		return fmt.Errorf("failed to check whether %s still votes: %w", name, err)
+	case votes:
+		inv.out.printLine("%s still votes, because no other node has taken over. If it stops now, all locks may be lost.", name)
+	default:
+		inv.out.printLine("%s does not vote, and will not until it restarts.", name)
+	}
 	return nil
+}
+
+// awaitDemotion waits up to demotionTimeout for the sidecar to lose its vote, and reports whether it still has it. A slow
+// response does not end the wait.
+func (inv *invocation) awaitDemotion(ctx context.Context, sidecar *admin.Admin) (votes bool, err error) {
+	start := time.Now()
+	pollUntil(ctx, demotionPollInterval, func() bool {
+		var cluster *api.Cluster
+		cluster, err = inv.getCluster(ctx, sidecar)
+		votes = err == nil && orZero(cluster.Node.Role) == "voter"
+		return !votes && !errors.Is(err, errUnresponsive) || time.Since(start) >= demotionTimeout
+	})
+	return votes, cmp.Or(ctx.Err(), err)
 }
 
 // checkSameNode returns an error unless target is the node that --server names. Other administrative commands have the
