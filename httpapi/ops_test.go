@@ -54,8 +54,6 @@ func readiness(t *testing.T) {
 		"outage, fail_open":       {outage, "/readyz?stable=1&fail_open=1", 200, ""},
 		"no outage, fail_open":    {func(n *fakeNode) { n.status.Ready = false }, "/readyz?fail_open=1", 503, "not_ready"},
 		"lagging, fail_open":      {func(n *fakeNode) { n.failsOpen, n.status.RolloutBlocker = true, "n1 lags" }, "/readyz?stable=1&fail_open=1", 503, "not_ready"},
-		"renamed":                 {func(n *fakeNode) { n.nameConflict = true }, "/readyz", 200, ""},
-		"renamed, fail_open":      {func(n *fakeNode) { n.nameConflict = true }, "/readyz?fail_open=1", 503, "not_ready"},
 		"draining, fail_open":     {func(n *fakeNode) { outage(n); n.status.Draining = true }, "/readyz?fail_open=1", 503, "draining"},
 		"draining, though joined": {func(n *fakeNode) { n.status.Draining = true }, "/readyz", 503, "draining"},
 	} {

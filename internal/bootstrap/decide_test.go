@@ -22,14 +22,8 @@ func (p stubProber) Probe(_ context.Context, addr string, _ Status) (Status, err
 	if !ok {
 		return Status{}, errNet
 	}
-	if s.ID == foreignNode.ID {
-		return Status{}, ErrClusterNameMismatch
-	}
 	return s, nil
 }
-
-// foreignNode is a node with a different cluster name.
-var foreignNode = Status{ID: "foreign"}
 
 // recordingStore is a Store that only records promises.
 type recordingStore struct{ promises []Promise }
@@ -87,17 +81,15 @@ func TestDecide_AnyRuleViolated_NoPromise(t *testing.T) {
 		why   string
 		allow bool
 	}{
-		"all agree":           {net: stubProber{"b:1": b, "c:1": c}, allow: true, why: "waiting for the same promise from b"},
-		"one has promised it": {net: stubProber{"b:1": withPromise(b, "a", "b", "c"), "c:1": c}, allow: true, why: "promise from c"},
-		"unreachable":         {net: stubProber{"b:1": b}, why: "c:1"},
-		"other union":         {net: stubProber{"b:1": b, "c:1": freshStatus("c", append(all, "d:1")...)}, why: "c (c at c:1): has a different candidate list: a:1, b:1, c:1, d:1"},
-		"writing":             {net: stubProber{"b:1": b, "c:1": writing}, why: "is writing"},
-		"other size":          {net: stubProber{"b:1": b, "c:1": bigger}, why: "--bootstrap-expect"},
-		"duplicate name":      {net: stubProber{"b:1": b, "c:1": namesake}, why: "b (b at b:1) and c (b at c:1) have the same name; set a unique --node on each"},
-		"other protocol":      {net: stubProber{"b:1": b, "c:1": older}, why: "version 1"},
-		"one is join-only":    {net: stubProber{"b:1": b, "c:1": existing}, why: "2 of 3 nodes found; add the remaining nodes to --join; 1 more wait"},
-		"other cluster name": {net: stubProber{"b:1": b, "c:1": foreignNode},
-			why: "2 of 3 nodes found; c:1 has a different cluster name; set the same --cluster-name"},
+		"all agree":             {net: stubProber{"b:1": b, "c:1": c}, allow: true, why: "waiting for the same promise from b"},
+		"one has promised it":   {net: stubProber{"b:1": withPromise(b, "a", "b", "c"), "c:1": c}, allow: true, why: "promise from c"},
+		"unreachable":           {net: stubProber{"b:1": b}, why: "c:1"},
+		"other union":           {net: stubProber{"b:1": b, "c:1": freshStatus("c", append(all, "d:1")...)}, why: "c (c at c:1): has a different candidate list: a:1, b:1, c:1, d:1"},
+		"writing":               {net: stubProber{"b:1": b, "c:1": writing}, why: "is writing"},
+		"other size":            {net: stubProber{"b:1": b, "c:1": bigger}, why: "--bootstrap-expect"},
+		"duplicate name":        {net: stubProber{"b:1": b, "c:1": namesake}, why: "b (b at b:1) and c (b at c:1) have the same name; set a unique --node on each"},
+		"other protocol":        {net: stubProber{"b:1": b, "c:1": older}, why: "version 1"},
+		"one is join-only":      {net: stubProber{"b:1": b, "c:1": existing}, why: "2 of 3 nodes found; add the remaining nodes to --join; 1 more wait"},
 		"one lookup failed":     {net: stubProber{"b:1": b, "c:1": partial}, why: "c (c at c:1): failed to resolve --join: no such host"},
 		"one is joining":        {net: stubProber{"b:1": b, "c:1": joining}, why: "is joining cluster another"},
 		"too few":               {net: stubProber{"b:1": b, "c:1": b}, why: "2 of 3"},

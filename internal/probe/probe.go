@@ -26,8 +26,6 @@ type Report struct {
 	Health Health      `json:"health"`
 	// ReachesLeader reports whether the node can forward requests to a Raft leader. Unlike Leader, a proxy sets it too.
 	ReachesLeader bool `json:"reaches_leader,omitempty"`
-	// PassedNameCheck reports whether the node's cluster served an application before any with another name appeared.
-	PassedNameCheck bool `json:"passed_name_check,omitempty"`
 }
 
 // Health is the cluster's health as seen by the probed node. It is the summary that `sidelock status` shows.
