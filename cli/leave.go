@@ -14,12 +14,13 @@ import (
 
 // leaveCommand implements `sidelock leave`.
 type leaveCommand struct {
-	adminFlags
+	DataDir string `flag:"data-dir" env:"" placeholder:"DIR" help:"Data directory of the node on this machine. Default: the same as for serve."`
 }
 
 const leaveHelp = `Make an ephemeral node give up its vote because it is about to stop. The command
 waits up to 20 s for that, and the node serves its clients until it stops. Use
-it as the sidecar's preStop hook on Kubernetes.`
+it as the sidecar's preStop hook on Kubernetes. It works only on the node's own
+admin socket, and only a restart undoes it.`
 
 const (
 	// demotionTimeout is how long `sidelock leave` waits for the node to lose its vote. Kubernetes sends no SIGTERM while
@@ -31,14 +32,14 @@ const (
 // Run asks the node to start leaving, and waits until it no longer votes. It also succeeds if the node still votes after
 // demotionTimeout, because that is normal when an application is scaled to zero.
 func (l *leaveCommand) Run(ctx context.Context, inv *invocation) error {
-	cl, err := l.adminClient(ctx, inv)
+	cl, err := inv.adminSocketClient(l.DataDir)
 	if err != nil {
 		return err
 	}
-	if err := l.checkSameNode(ctx, inv, cl); err != nil {
-		return err
-	}
 	node, err := cl.Leave(ctx)
+	if dialFailed(err) {
+		return errors.New(errorText(err) + adminSocketAdvice)
+	}
 	if err != nil {
 		return err
 	}
@@ -67,15 +68,4 @@ func (inv *invocation) awaitDemotion(ctx context.Context, sidecar *admin.Admin) 
 		return !votes && !errors.Is(err, errUnresponsive) || time.Since(start) >= demotionTimeout
 	})
 	return votes, cmp.Or(ctx.Err(), err)
-}
-
-// checkSameNode returns an error unless target is the node that --server names. Other administrative commands have the
-// same effect on every node of a cluster, so any local admin socket will do for them.
-func (l *leaveCommand) checkSameNode(ctx context.Context, inv *invocation, target *admin.Admin) error {
-	wanted, actual, err := l.describeServerAndTarget(ctx, inv, target)
-	if err == nil && wanted.Node.ID != actual.Node.ID {
-		return fmt.Errorf("the admin socket %s belongs to a different node than %s; run the command on that "+
-			"sidecar's machine, or use an API key with admin permission", inv.serverURL, l.serverURL())
-	}
-	return err
 }
