@@ -10,10 +10,10 @@ spec:
   minReadySeconds: 10
   updateStrategy: {rollingUpdate: {maxUnavailable: 1}}
   selector:
-    matchLabels: {app: web-sidelock}
+    matchLabels: {sidelock-voters: web}
   template:
     metadata:
-      labels: {app: web-sidelock, sidelock-cluster: web, sidelock-role: auto}
+      labels: {sidelock-voters: web, sidelock-cluster: web, sidelock-role: auto}
       annotations:
         traffic.sidecar.istio.io/excludeInboundPorts: "5626,5627"
         traffic.sidecar.istio.io/excludeOutboundPorts: "5626"
@@ -26,9 +26,15 @@ spec:
       containers:
       - name: sidelock
         image: sidelock:1.0.0
-        args: [serve, --bootstrap-expect=3, --cluster-state=new, --drain-timeout=0s, --cluster-name=web-sidelock,
-          "--join=dns:web-sidelock:5626", "--peer-addr=:5626", --peer-secret-file=/secret/peer.secret]
+        args: [serve] # no flags, because `sidelock doctor` sees only the variables
         env:
+        - {name: SIDELOCK_BOOTSTRAP_EXPECT, value: "3"}
+        - {name: SIDELOCK_CLUSTER_STATE, value: new}
+        - {name: SIDELOCK_DRAIN_TIMEOUT, value: 0s}
+        - {name: SIDELOCK_CLUSTER_NAME, value: web-sidelock}
+        - {name: SIDELOCK_JOIN, value: "dns:web-sidelock:5626"}
+        - {name: SIDELOCK_PEER_ADDR, value: ":5626"}
+        - {name: SIDELOCK_PEER_SECRET_FILE, value: /secret/peer.secret}
         - {name: SIDELOCK_NODE, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
         - {name: SIDELOCK_PEER_ADVERTISE, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
         - {name: SIDELOCK_ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
@@ -50,15 +56,15 @@ spec:
       - topologyKey: topology.kubernetes.io/zone
         maxSkew: 1
         whenUnsatisfiable: ScheduleAnyway
-        labelSelector: {matchLabels: {app: web-sidelock}}
+        labelSelector: {matchLabels: {sidelock-voters: web}}
       - topologyKey: kubernetes.io/hostname
         maxSkew: 1
         whenUnsatisfiable: ScheduleAnyway
-        labelSelector: {matchLabels: {app: web-sidelock}}
+        labelSelector: {matchLabels: {sidelock-voters: web}}
   volumeClaimTemplates:
   - metadata:
       name: sidelock-data
-      labels: {velero.io/exclude-from-backup: "true"}
+      labels: {sidelock-cluster: web, velero.io/exclude-from-backup: "true"}
     spec:
       accessModes: [ReadWriteOnce]
       resources: {requests: {storage: 1Gi}} # use a disk with fast fsync: every write waits for it
@@ -70,4 +76,4 @@ metadata:
 spec:
   maxUnavailable: 1
   selector:
-    matchLabels: {app: web-sidelock}
+    matchLabels: {sidelock-voters: web}

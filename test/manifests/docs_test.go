@@ -64,7 +64,16 @@ func TestDockerfile_MatchesManifests(t *testing.T) {
 
 func TestDocs_KubernetesGuide_ContainsSidecarPatch(t *testing.T) {
 	const page = "../../docs/operations/kubernetes.md"
-	if !strings.Contains(readFile(t, page), readFile(t, kubernetesDir+"/sidecar.yaml")) {
-		t.Errorf("%s does not contain deploy/kubernetes/sidecar.yaml verbatim", page)
+	if !strings.Contains(readFile(t, page), readFile(t, kubernetesDir+"/proxy.yaml")) {
+		t.Errorf("%s does not contain deploy/kubernetes/proxy.yaml verbatim", page)
+	}
+}
+
+// test/kubernetes/routine runs the guide's commands, so the README must have the same ones.
+func TestDocs_README_InstallsLikeKubernetesGuide(t *testing.T) {
+	_, section, _ := strings.Cut(readFile(t, "../../docs/operations/kubernetes.md"), "\n### Dedicated voters\n")
+	commands := regexp.MustCompile("(?s)```sh\n.*?```").FindString(section)
+	if commands == "" || !strings.Contains(readFile(t, "../../README.md"), commands) {
+		t.Errorf("README.md does not contain the guide's commands for dedicated voters:\n%s", commands)
 	}
 }

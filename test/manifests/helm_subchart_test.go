@@ -253,6 +253,7 @@ func TestChart_ScaleDownThroughZero_Fails(t *testing.T) {
 	forEachInstallation(t, []layout{standalone, sidecarSubchart}, func(t *testing.T, in installation) {
 		helpers := "templates/_helpers.tpl"
 		if in.layout == sidecarSubchart {
+			in.configure("")
 			helpers = "charts/sidelock/" + helpers
 			in.edit(exampleWorkloadFile, "kind: Deployment", "kind: StatefulSet")
 			in.edit(exampleWorkloadFile, "\nspec:", "\nspec:\n  podManagementPolicy: Parallel")
@@ -272,5 +273,20 @@ func TestChart_ScaleDownThroughZero_Fails(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+	})
+}
+
+// The rendered peer Service stands in for the result of the lookup in an upgrade.
+func TestChart_ChangedTopology_Fails(t *testing.T) {
+	forEachInstallation(t, []layout{sidecarSubchart, dedicatedSubchart}, func(t *testing.T, in installation) {
+		live, err := json.Marshal(in.render(in.configure("")).services[0])
+		if err != nil {
+			t.Fatal(err)
+		}
+		in.edit("charts/sidelock/templates/checks.yaml", `with lookup "v1" "Service"`, "with coalesce .Values.global.live")
+		values := fmt.Sprintf("global: {live: %s}", live)
+		in.render(values)
+		_, err = in.preview(values, fmt.Sprintf("--set=sidelock.dedicatedVoters=%t", in.layout != dedicatedSubchart))
+		checkError(t, err, "keep the previous values of dedicatedVoters")
 	})
 }

@@ -141,10 +141,17 @@ const (
 		"dashboard: {enabled: true}}"
 )
 
-// exampleWithSpec returns the example chart with another kind of workload, and with a field added to its spec.
+// votingExample returns the example chart with voting sidecars and a disruption budget for them.
+func votingExample(t *testing.T) chart {
+	t.Helper()
+	return copyChart(t, "example").edit("values.yaml", "mode: sidecar",
+		"mode: sidecar\n  dedicatedVoters: false\n  podDisruptionBudget: {enabled: true}")
+}
+
+// exampleWithSpec returns the voting example with another kind of workload, and with a field added to its spec.
 func exampleWithSpec(t *testing.T, kind, field string) chart {
 	t.Helper()
-	return copyChart(t, "example").edit(exampleWorkloadFile, "kind: Deployment", "kind: "+kind).
+	return votingExample(t).edit(exampleWorkloadFile, "kind: Deployment", "kind: "+kind).
 		edit(exampleWorkloadFile, "\nspec:\n", "\nspec:\n  "+field+"\n")
 }
 
@@ -160,9 +167,9 @@ func TestChart_Variants_PassLintAndAllRules(t *testing.T) {
 		{"client certificates", copyChart(t, "sidelock"), clientCertificateValues},
 		{"five voters", copyChart(t, "sidelock"), "{replicaCount: 5, cluster: {voters: 5}, service: {headless: true}}"},
 		{"larger", copyChart(t, "sidelock"), "{drainTimeoutSeconds: 120, resources: {limits: {memory: 1.5Gi}}}"},
-		{"Deployment and CronJob", copyChart(t, "example"), "sidelock: {" + monitoringValues + "}"},
+		{"Deployment and CronJob", votingExample(t), "sidelock: {" + monitoringValues + "}"},
 		{"StatefulSet", exampleWithSpec(t, "StatefulSet", "podManagementPolicy: Parallel"), ""},
-		{"network policy", copyChart(t, "example"), "sidelock: {networkPolicy: {enabled: true, extraIngress: []}}"},
+		{"network policy", votingExample(t), "sidelock: {networkPolicy: {enabled: true, extraIngress: []}}"},
 		{"dedicated voters", exampleWithSpec(t, "Deployment", "strategy: {type: Recreate}"),
 			"{replicaCount: 1, sidelock: {dedicatedVoters: true, " + monitoringValues + "}}"},
 		{"autoscaled StatefulSet", exampleWithSpec(t, "StatefulSet", "").edit(exampleWorkloadFile, "replicas:", "# replicas:"),
@@ -368,7 +375,7 @@ func TestChart_NullListsAndMaps_AreEmpty(t *testing.T) {
   podAnnotations: null, nodeSelector: null, tolerations: null, affinity: null, tls: {extraHosts: null},
   metrics: {serviceMonitor: {enabled: true, labels: null}, dashboard: {enabled: true, labels: null}}`
 	copyChart(t, "sidelock").render("{" + values + "}")
-	copyChart(t, "example").render("sidelock: {" + values + "}")
+	votingExample(t).render("sidelock: {" + values + "}")
 }
 
 func TestChart_GeneratedCertificate_CoversAllowedHosts(t *testing.T) {
@@ -476,7 +483,7 @@ func TestInject_Container_MatchesManifests(t *testing.T) {
 		return fields
 	}
 	for variant, values := range map[string]string{"deployment": "", "proxy": dedicatedValues} {
-		got := copyChart(t, "example").render(values).workloads()
+		got := votingExample(t).render(values).workloads()
 		for i, w := range buildVariant(t, variant).workloads() {
 			want, err := json.Marshal(describe(w))
 			if err != nil {
@@ -487,14 +494,8 @@ func TestInject_Container_MatchesManifests(t *testing.T) {
 	}
 }
 
-// exampleWithoutBudget returns the example chart with the defaults of sidecar mode.
-func exampleWithoutBudget(t *testing.T) chart {
-	t.Helper()
-	return copyChart(t, "example").edit("values.yaml", "podDisruptionBudget: {enabled: true}", "")
-}
-
-func TestInject_Defaults_LeaveApplicationUnchanged(t *testing.T) {
-	m := exampleWithoutBudget(t).render("")
+func TestInject_VotingSidecars_LeaveApplicationUnchanged(t *testing.T) {
+	m := copyChart(t, "example").render("sidelock: {dedicatedVoters: false}")
 	spec := m.deployments[0].Spec
 	pod := spec.Template.Spec
 	checkJSON(t, "[{},0]", spec.Strategy, spec.MinReadySeconds)
@@ -502,8 +503,11 @@ func TestInject_Defaults_LeaveApplicationUnchanged(t *testing.T) {
 	checkJSON(t, "[null,null]", m.disruptionBudgets, m.networkPolicies)
 }
 
-func TestChart_DedicatedVoters_HaveOwnBudgetAndSpreading(t *testing.T) {
-	m := exampleWithoutBudget(t).render(dedicatedValues)
+func TestChart_SidecarDefaults_RunVotersWithOwnBudgetAndSpreading(t *testing.T) {
+	m := copyChart(t, "example").render("")
+	if len(m.statefulSets) != 1 {
+		t.Fatalf("got %d StatefulSets, want one for the voters", len(m.statefulSets))
+	}
 	voters, application := m.statefulSets[0].Spec.Template, m.deployments[0].Spec.Template
 	if len(m.disruptionBudgets) != 1 || len(m.networkPolicies) != 0 || len(voters.Spec.Volumes) != 1 {
 		t.Fatalf("got %d budgets, %d policies and the volumes %v, want one budget, no policy and only the peer secret",
@@ -517,7 +521,7 @@ func TestChart_DedicatedVoters_HaveOwnBudgetAndSpreading(t *testing.T) {
 
 func TestChart_DedicatedVoters_ServeProxy(t *testing.T) {
 	m := copyChart(t, "example").render(
-		"{replicaCount: 1, sidelock: {dedicatedVoters: true, replicaCount: 5, cluster: {voters: 5, bootstrapExpect: 5}}}")
+		"{replicaCount: 1, sidelock: {replicaCount: 5, cluster: {voters: 5, bootstrapExpect: 5}}}")
 	t.Parallel()
 	c := &cluster{t: t, dir: t.TempDir(), objects: m}
 	c.start(m.workloads()[0])
@@ -530,7 +534,7 @@ func TestChart_DedicatedVoters_ServeProxy(t *testing.T) {
 }
 
 func TestInject_ExistingSettings_ArePreserved(t *testing.T) {
-	m := copyChart(t, "example").edit(exampleWorkloadFile, "      containers:\n", `      terminationGracePeriodSeconds: 100
+	m := votingExample(t).edit(exampleWorkloadFile, "      containers:\n", `      terminationGracePeriodSeconds: 100
       securityContext: {fsGroup: 1000650000}
       initContainers: [{name: migrate}]
       volumes: [{name: cache}]
@@ -551,7 +555,7 @@ func TestInject_ExistingSettings_ArePreserved(t *testing.T) {
 // exampleWithWorker returns the example chart with a second workload. The arguments are added to sidelock.inject.
 func exampleWithWorker(t *testing.T, kind string, replicas int, arguments string) chart {
 	t.Helper()
-	c := copyChart(t, "example")
+	c := votingExample(t)
 	writeFile(t, filepath.Join(c.dir, "templates/worker.yaml"), fmt.Sprintf(
 		`{{ include "sidelock.inject" (dict "sidelock" .Subcharts.sidelock %s "workload" "{apiVersion: apps/v1, `+
 			`kind: %s, metadata: {name: worker}, spec: {replicas: %d, template: {spec: {containers: []}}}}") }}`,
@@ -574,27 +578,27 @@ func TestInject_ProxyRole_AllowsOneReplicaThatNeverVotes(t *testing.T) {
 func TestInject_ExistingState_IsAllowedWithVolumesOrOtherNodes(t *testing.T) {
 	const existing = "sidelock: {cluster: {state: existing}, "
 	exampleWithSpec(t, "StatefulSet", "podManagementPolicy: Parallel").render(existing + "}")
-	copyChart(t, "example").render(existing + "extraEnv: [{name: SIDELOCK_JOIN, value: '10.0.0.1:5626'}]}")
+	votingExample(t).render(existing + "extraEnv: [{name: SIDELOCK_JOIN, value: '10.0.0.1:5626'}]}")
 }
 
 func TestInject_UnsafeWorkload_Fails(t *testing.T) {
 	const parallel = "podManagementPolicy: Parallel\n  "
 	edit := func(old, replacement string) chart {
-		return copyChart(t, "example").edit(exampleWorkloadFile, old, replacement)
+		return votingExample(t).edit(exampleWorkloadFile, old, replacement)
 	}
 	for _, tt := range []struct {
 		chart        chart
 		values, want string
 	}{
-		{copyChart(t, "example"), "sidelock: {mode: central}", "sidelock.mode=sidecar"},
-		{copyChart(t, "example"), "replicaCount: 1", "run at least 3, or set sidelock.dedicatedVoters=true"},
+		{votingExample(t), "sidelock: {mode: central}", "sidelock.mode=sidecar"},
+		{votingExample(t), "replicaCount: 1", "run at least 3, or set sidelock.dedicatedVoters=true"},
 		{edit("replicas:", "# replicas:"), "", "autoscaler, set sidelock.dedicatedVoters=true"},
-		{copyChart(t, "example"), "replicaCount: 10", "bootstrapExpect to at least 6"},
-		{copyChart(t, "example"), "sidelock: {cluster: {state: existing}}", "never starts again"},
-		{copyChart(t, "example"), "sidelock: {tls: {existingSecret: tls}}", "only in central mode"},
-		{copyChart(t, "example"), "sidelock: {auth: {keys: {admin: {verbs: [read]}}}}", "only in central mode"},
-		{copyChart(t, "example"), "sidelock: {auth: {keys: {a: {verbs: [read], prefixes: [a]}}}}", "only in central mode"},
-		{copyChart(t, "example"), "sidelock: {networkPolicy: {enabled: true}}", "close all ports"},
+		{votingExample(t), "replicaCount: 10", "bootstrapExpect to at least 6"},
+		{votingExample(t), "sidelock: {cluster: {state: existing}}", "never starts again"},
+		{votingExample(t), "sidelock: {tls: {existingSecret: tls}}", "only in central mode"},
+		{votingExample(t), "sidelock: {auth: {keys: {admin: {verbs: [read]}}}}", "only in central mode"},
+		{votingExample(t), "sidelock: {auth: {keys: {a: {verbs: [read], prefixes: [a]}}}}", "only in central mode"},
+		{votingExample(t), "sidelock: {networkPolicy: {enabled: true}}", "close all ports"},
 		{exampleWithWorker(t, "Deployment", 3, ""), "", `pass "role" "proxy"`},
 		{exampleWithWorker(t, "Deployment", 3, `"role" "voter"`), "", `pass "proxy", or omit it`},
 		{exampleWithWorker(t, "Deployment", 3, `"roles" "proxy"`), "", "sidelock.inject takes"},
@@ -605,6 +609,8 @@ func TestInject_UnsafeWorkload_Fails(t *testing.T) {
 		{edit("kind: Deployment", "kind: DaemonSet"), "", "exactly one Deployment"},
 		{edit("{{- end }}", "---\nkind: Service\n{{- end }}"), "", "exactly one Deployment"},
 		{edit("      containers:", "      hostNetwork: true\n      containers:"), "", "hostNetwork"},
+		{edit("      containers:", "      terminationGracePeriodSeconds: 29\n      containers:"), "", "at least 30"},
+		{edit("      containers:", "      terminationGracePeriodSeconds: 0\n      containers:"), "", "at least 30"},
 		{edit("          image:", "          ports: [{containerPort: 80}]\n          image:"),
 			"sidelock: {networkPolicy: {enabled: true, extraIngress: []}}", "extraIngress"},
 		{exampleWithSpec(t, "Deployment", "strategy: {type: Recreate}"), "", "sidelock.dedicatedVoters=true"},

@@ -108,7 +108,7 @@ type mutation struct{ rule, variant, file, old, new string }
 var mutations = []mutation{
 	{"native-sidecar", "deployment", sidecarFile, "restartPolicy: Always", ""},
 	{"flags", "deployment", sidecarFile, "SIDELOCK_ZONE", "SIDELOCK_ZONES"},
-	{"flags", "deployment", sidecarFile, "--drain-timeout", "--drain"},
+	{"flags", "deployment", sidecarFile, "[serve]", "[serve, --voters=3]"},
 	{"probes", "deployment", sidecarFile, "port: 5627", "port: 5628"},
 	{"probes", "deployment", sidecarFile, "/readyz?fail_open=1", "/livez"},
 	{"probes", "deployment", sidecarFile, "stable=1&fail_open=1", "stable=1"},
@@ -118,7 +118,7 @@ var mutations = []mutation{
 	{"probes", "cronjob", cronJobFile, "path: /readyz", "path: '/readyz?fail_open=1'"},
 	{"probes", "voters", votersFile, "stable=1", "stable=1&fail_open=1"},
 	{"leave", "deployment", sidecarFile, "preStop", "postStart"},
-	{"grace", "voters", votersFile, "--drain-timeout=0s", "--drain-timeout=25s"},
+	{"grace", "voters", votersFile, "DRAIN_TIMEOUT, value: 0s", "DRAIN_TIMEOUT, value: 25s"},
 	{"images", "deployment", sidecarFile, "sidelock:1.0.0", "sidelock:latest"},
 	{"images", "cronjob", cronJobFile, "image: nightly:1.0.0", "image: nightly"},
 	{"privileges", "deployment", sidecarFile, "drop: [ALL]", "drop: [NET_RAW]"},
@@ -132,14 +132,15 @@ var mutations = []mutation{
 	{"secret", "cronjob", cronJobFile, "readOnly: true", "readOnly: true, subPath: x"},
 	{"secret", "deployment", applicationFile, "{name: data, mountPath", "{name: sidelock-peer, mountPath"},
 	{"volumes", "deployment", sidecarFile, "sizeLimit: 1Gi", ""},
-	{"volumes", "deployment", sidecarFile, "--ephemeral,", ""},
+	{"volumes", "deployment", sidecarFile, `EPHEMERAL, value: "true"`, `EPHEMERAL, value: "false"`},
 	{"volumes", "deployment", sidecarFile, "mountPath: /data", "mountPath: /var/lib/sidelock"},
 	{"volumes", "statefulset", statefulSetFile, "      name: sidelock-data", "      name: disk"},
 	{"volumes", "voters", votersFile, "fsGroup: 65532,", ""},
+	{"volumes", "voters", votersFile, "sidelock-cluster: web, velero", "velero"},
 	{"backups", "voters", votersFile, "velero.io/exclude-from-backup", "backup"},
 	{"backups", "deployment", recommendedFile, "excludes: sidelock-data", "excludes: cache"},
 	{"api-stays-inside", "deployment", sidecarFile, "containerPort: 5627", "containerPort: 5625"},
-	{"api-stays-inside", "deployment", sidecarFile, "[serve,", "[serve, '--api-addr=:5625',"},
+	{"api-stays-inside", "deployment", sidecarFile, "SIDELOCK_PEER_ADDR", "SIDELOCK_API_ADDR"},
 	{"api-stays-inside", "deployment", serviceFile, "port: 5626", "port: 5625"},
 	{"service", "deployment", serviceFile, "publishNotReadyAddresses: true", ""},
 	{"service", "deployment", serviceFile, "clusterIP: None", ""},
@@ -149,8 +150,8 @@ var mutations = []mutation{
 	{"mesh", "cronjob", cronJobFile, "skip-outbound-ports", "skip-ports"},
 	{"mesh", "deployment", recommendedFile, "5626,5627", "5626"},
 	{"budget", "voters", votersFile, "\n  maxUnavailable: 1", "\n  maxUnavailable: 2"},
-	{"budget", "voters", votersFile, "1\n  selector:\n    matchLabels: {app:", "1\n  selector:\n    matchLabels: {other:"},
-	{"budget", "proxy", votersFile, "1\n  selector:\n    matchLabels: {app: web-sidelock",
+	{"budget", "voters", votersFile, "1\n  selector:\n    matchLabels: {sidelock-voters:", "1\n  selector:\n    matchLabels: {other:"},
+	{"budget", "proxy", votersFile, "1\n  selector:\n    matchLabels: {sidelock-voters: web",
 		"1\n  selector:\n    matchLabels: {sidelock-cluster: web"},
 	{"selectors", "statefulset", statefulSetFile, "matchLabels: {app: web}", "matchLabels: {app: other}"},
 	{"selectors", "deployment", podMonitorFile, "sidelock-cluster: web", "sidelock-cluster: other"},
@@ -164,8 +165,8 @@ var mutations = []mutation{
 	{"rollout", "statefulset", statefulSetFile, "maxUnavailable: 1", "maxUnavailable: 2"},
 	{"rollout", "deployment", sidecarFile, "initialDelaySeconds: 10", "initialDelaySeconds: 5"},
 	{"rollout", "deployment", applicationFile, "replicas: 3", "replicas: 3\n  strategy: {type: Recreate}"},
-	{"proxy", "cronjob", cronJobFile, "--role=proxy", "--role=auto"},
-	{"cluster-name", "deployment", sidecarFile, "--cluster-name=web-sidelock", "--cluster-name=other"},
+	{"proxy", "cronjob", cronJobFile, "value: proxy", "value: auto"},
+	{"cluster-name", "deployment", sidecarFile, "value: web-sidelock", "value: other"},
 	{"monitor", "deployment", podMonitorFile, "port: sidelock-ops", "port: ops"},
 	{"policy", "deployment", networkPolicyFile, "port: 5626", "port: 5625"},
 	{"policy", "deployment", networkPolicyFile, "    - podSelector:\n        matchLabels:\n          sidelock-cluster: web", "    - namespaceSelector: {}"},
@@ -247,6 +248,22 @@ func TestPatch_ExistingWorkloads_OnlyAddsSidecarToNamedOne(t *testing.T) {
 			if !reflect.DeepEqual(got, want) {
 				t.Errorf("%s changes %s:\ngot  %+v\nwant %+v", patch, application, got, want)
 			}
+		}
+	}
+}
+
+// Both kinds of voter run during a move to dedicated voters.
+func TestVoters_CommonAppLabel_BudgetExcludesApplication(t *testing.T) {
+	files := variant{[]string{applicationFile, votersFile}, []string{sidecarFile}}.files(t)
+	files["kustomization.yaml"] += "labels: [{pairs: {app: web}, includeSelectors: true}]\n"
+	m, err := buildManifest(files)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, budget := range m.disruptionBudgets {
+		selected := selectorMatches(budget.Spec.Selector, m.deployments[0].Spec.Template.Labels)
+		if want := budget.Name == "web"; selected != want {
+			t.Errorf("budget %s selects the application's pods: got %t, want %t", budget.Name, selected, want)
 		}
 	}
 }

@@ -192,6 +192,7 @@ func TestPods_Proxy_JoinsDedicatedVoters(t *testing.T) {
 	proxy.awaitStarted()
 	startProcess(t, []string{"run", "nightly", "--server", proxy.api(), "--", "true"}, []string{"PATH=" + os.Getenv("PATH")}).
 		wantExit(startupTimeout, 0)
+	startProcess(t, []string{"doctor"}, proxy.env).wantExit(startupTimeout, 0) // as under kubectl exec
 	proxy.terminate()
 }
 

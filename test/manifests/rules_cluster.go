@@ -81,6 +81,9 @@ func checkDataDirVolume(m *manifest, _ serverFacts, errorf reportFunc) {
 		persistent := false
 		for _, c := range w.volumeClaims {
 			persistent = persistent || c.Name == mounted.Name
+			if c.Name == mounted.Name && c.Labels["sidelock-cluster"] != w.podTemplate.Labels["sidelock-cluster"] {
+				errorf("%s: the claim lacks the label sidelock-cluster, by which the uninstall steps delete it", w.name)
+			}
 		}
 		if dir := w.volume(mounted.Name).EmptyDir; !persistent && (dir == nil || dir.SizeLimit == nil) {
 			errorf("%s: the volume of --data-dir is neither a PersistentVolumeClaim nor an emptyDir with a sizeLimit", w.name)

@@ -27,16 +27,13 @@ func checkNativeSidecar(w workload, errorf reportFunc) {
 	}
 }
 
-// checkSettings checks that each argument and environment variable corresponds to a flag of serve. At run time, an
-// unknown variable would only log a warning. SIDELOCK_SERVER is for the commands that run in the container.
+// checkSettings checks that all settings are environment variables, which `sidelock doctor` inherits under kubectl
+// exec, and that each corresponds to a flag of serve. At run time, an unknown variable would only log a warning.
+// SIDELOCK_SERVER is for the commands that run in the container.
 func checkSettings(m *manifest, f serverFacts, errorf reportFunc) {
 	for _, w := range m.workloads() {
-		for i, arg := range w.sidecar().Args {
-			name, _, _ := strings.Cut(arg, "=")
-			flag, isFlag := strings.CutPrefix(name, "--")
-			if i == 0 && arg != "serve" || i > 0 && (!isFlag || !f.serveFlags[flag]) {
-				errorf("%s: unexpected argument %s, want serve and its flags", w.name, arg)
-			}
+		if args := w.sidecar().Args; !slices.Equal(args, []string{"serve"}) {
+			errorf("%s: the arguments are %v, want only serve", w.name, args)
 		}
 		for _, e := range w.sidecar().Env {
 			ours := strings.HasPrefix(e.Name, "SIDELOCK_")

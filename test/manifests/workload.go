@@ -2,7 +2,6 @@ package manifests
 
 import (
 	"fmt"
-	"maps"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
@@ -77,22 +76,7 @@ func imageEnv() map[string]string {
 	return map[string]string{"SIDELOCK_DATA_DIR": "/data/node", "SIDELOCK_OPS_ADDR": ":5627"}
 }
 
-// argsAsEnv returns the variables that are equivalent to the flags in the sidecar's arguments.
-func (w workload) argsAsEnv() map[string]string {
-	env := map[string]string{}
-	for _, arg := range w.sidecar().Args {
-		if setting, ok := strings.CutPrefix(arg, "--"); ok {
-			flag, value, hasValue := strings.Cut(setting, "=")
-			if !hasValue {
-				value = "true"
-			}
-			env[envForFlag(flag)] = w.expandEnvRefs(value)
-		}
-	}
-	return env
-}
-
-// sidecarEnv returns all settings of the sidecar in the pod p as variables, including those of its image and arguments.
+// sidecarEnv returns the variables of the sidecar in the pod p, including those of its image.
 func (w workload) sidecarEnv(p podInfo) (map[string]string, error) {
 	known := map[string]string{"metadata.name": p.name, "status.podIP": p.ip,
 		"metadata.labels['topology.kubernetes.io/zone']": p.zone}
@@ -110,16 +94,12 @@ func (w workload) sidecarEnv(p podInfo) (map[string]string, error) {
 			env[e.Name] = value
 		}
 	}
-	maps.Copy(env, w.argsAsEnv())
 	return env, nil
 }
 
-// flagValue returns the value that the sidecar's arguments, environment or image give a flag of serve, or "".
+// flagValue returns the value that the sidecar's environment or image gives a flag of serve, or "".
 func (w workload) flagValue(flag string) string {
 	name := envForFlag(flag)
-	if value, ok := w.argsAsEnv()[name]; ok {
-		return value
-	}
 	for _, e := range w.sidecar().Env {
 		if e.Name == name {
 			return w.expandEnvRefs(e.Value)

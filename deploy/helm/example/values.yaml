@@ -12,7 +12,3 @@ securityContext:
 
 sidelock:
   mode: sidecar
-  # Set this to true for one replica, an autoscaler, or locks that must outlive the pods.
-  dedicatedVoters: false
-  # Voting pods need exactly one budget, and this chart has none of its own.
-  podDisruptionBudget: {enabled: true}

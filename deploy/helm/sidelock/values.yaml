@@ -3,10 +3,10 @@
 # "central" runs a StatefulSet that applications call over TLS with API keys. "sidecar" lets a parent chart add sidelock
 # to its workloads with the template "sidelock.inject". See README.md.
 mode: central
-# The topology of sidecar mode. If this is false, the sidecars vote, which requires a fixed number of three or more
-# replicas. If it is true, the voters run in their own StatefulSet, and all sidecars are proxies. To change it, reinstall
-# the release.
-dedicatedVoters: false
+# The topology of sidecar mode. By default, the voters run in their own StatefulSet, and all sidecars are proxies. Set this
+# to false to let the sidecars of your own StatefulSet vote. In a Deployment, that is beta, and can lose all locks. To
+# change it, reinstall the release.
+dedicatedVoters: true
 
 # These determine the names of the objects and of the cluster, so they cannot change after the installation.
 nameOverride: ""
@@ -77,7 +77,8 @@ resources:
 
 logLevel: info
 logFormat: json
-# Additional flags for `sidelock serve`, for example ["--audit-log=-"].
+# Additional flags for `sidelock serve`, for example ["--audit-log=-"]. `sidelock doctor` cannot see them, so prefer
+# extraEnv.
 extraArgs: []
 # Additional environment variables. They replace those of the chart that have the same name.
 extraEnv: []

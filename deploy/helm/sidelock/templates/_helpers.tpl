@@ -21,6 +21,11 @@ shortened and ends in a hash, so that names that differ only at the end stay dis
 {{- if or (eq .Values.mode "central") .Values.dedicatedVoters }}true{{ end }}
 {{- end }}
 
+{{/* Names the pods that vote. The peer Service records it, so that an upgrade can detect a change. */}}
+{{- define "sidelock.topology" -}}
+{{- if include "sidelock.runsVoters" . }}dedicated voters{{ else }}voting sidecars{{ end }}
+{{- end }}
+
 {{/* The headless Service through which the pods discover each other. Its name is also the cluster name. */}}
 {{- define "sidelock.peerServiceName" -}}
 {{ include "sidelock.fullname" . }}-peers

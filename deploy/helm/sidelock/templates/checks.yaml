@@ -16,12 +16,16 @@
   {{- end }}
 {{- end }}
 
-{{- if eq .Values.mode "sidecar" }}
-  {{- $voters := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
-  {{- if and $voters (include "sidelock.isFromChart" (list . $voters)) (not .Values.dedicatedVoters) }}
-    {{- fail (print "deleting the voters of " $name " would replace the cluster with an empty one; "
-      "set sidelock.dedicatedVoters=true, or uninstall the release first") }}
+{{- /* An upgrade can stop the old voters before the new ones have joined. */}}
+{{- with lookup "v1" "Service" .Release.Namespace (include "sidelock.peerServiceName" .) }}
+  {{- $topology := include "sidelock.topology" $ }}
+  {{- if ne (dig "metadata" "annotations" "sidelock-topology" "" .) $topology }}
+    {{- fail (print "switching " $name " to " $topology " could replace the cluster with an empty one; "
+      "keep the previous values of dedicatedVoters and mode, or uninstall the release first") }}
   {{- end }}
+{{- end }}
+
+{{- if eq .Values.mode "sidecar" }}
   {{- $defaultKey := dict "verbs" (list "read" "write" "admin") "prefixes" (list "*") }}
   {{- $keys := include "sidelock.enabledKeys" . | fromYaml }}
   {{- $changesAdminKey := and $keys.admin (not (deepEqual $keys.admin $defaultKey)) }}

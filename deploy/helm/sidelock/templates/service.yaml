@@ -4,6 +4,8 @@ metadata:
   name: {{ include "sidelock.peerServiceName" . }}
   namespace: {{ .Release.Namespace | quote }}
   labels: {{- include "sidelock.labels" . | nindent 4 }}
+  annotations:
+    sidelock-topology: {{ include "sidelock.topology" . }}
 spec:
   clusterIP: None
   # The pods must discover each other before any of them is ready.
