@@ -17,6 +17,7 @@ spec:
   - name: recover
     image: sidelock:1.0.0 # the release that last used this volume
     args: [recover, --data-dir, /data/node, --show]
+    resources: {requests: {cpu: 100m, memory: 64Mi}, limits: {memory: 512Mi}}
     securityContext:
       runAsUser: 65532 # the owner of the data
       runAsGroup: 65532

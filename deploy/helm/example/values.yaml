@@ -12,3 +12,5 @@ securityContext:
 
 sidelock:
   mode: sidecar
+  # Voting pods need exactly one budget, and this chart has none of its own.
+  podDisruptionBudget: {enabled: true}
