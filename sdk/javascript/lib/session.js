@@ -69,10 +69,13 @@ class Session {
     this.#logger = logger;
   }
 
+  get isInOutage() {
+    return this.#outageAt > this.progressAt && now() - this.#outageAt < OUTAGE_MEMORY_MS;
+  }
+
   /** How long an acquire may go without progress. It is short during an outage, so that callers do not pile up. */
   get retryTimeout() {
-    const inOutage = this.#outageAt > this.progressAt && now() - this.#outageAt < OUTAGE_MEMORY_MS;
-    return inOutage ? Math.min(this.#retryTimeout, OUTAGE_RETRY_TIMEOUT_MS) : this.#retryTimeout;
+    return this.isInOutage ? Math.min(this.#retryTimeout, OUTAGE_RETRY_TIMEOUT_MS) : this.#retryTimeout;
   }
 
   /** Whether the event loop has been blocked past the time of the next tick. */

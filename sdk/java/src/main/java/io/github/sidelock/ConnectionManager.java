@@ -68,7 +68,6 @@ final class ConnectionManager {
     private long pauseEndedAt;
     private long resyncUntil; // 0 unless the client is catching up after a pause
     private boolean progressed; // the cluster has responded to a request since the last tick
-    private long progressAt; // the last tick at which progressed was set
     private volatile long outageUntil;
 
     ConnectionManager(Endpoint endpoint, long retryTimeout) {
@@ -127,9 +126,8 @@ final class ConnectionManager {
         outageUntil = 0;
     }
 
-    /** Returns when the cluster last responded to a request, rounded up to a tick, or 0 if it never has. */
-    long progressAt() {
-        return progressAt;
+    boolean isInOutage() {
+        return BootClock.now() < outageUntil;
     }
 
     /** Records that a request has timed out, so that the outage does not tie up all of the application's threads. */
@@ -139,7 +137,7 @@ final class ConnectionManager {
 
     /** Returns how long a new request may wait for the cluster. The lock is not required. */
     long currentRetryTimeout() {
-        return BootClock.now() < outageUntil ? Math.min(FAIL_FAST_TIMEOUT, retryTimeout) : retryTimeout;
+        return isInOutage() ? Math.min(FAIL_FAST_TIMEOUT, retryTimeout) : retryTimeout;
     }
 
     Thread startThread(String name, ThreadBody body) {
@@ -221,9 +219,6 @@ final class ConnectionManager {
             scheduleTick(resyncUntil);
         }
         boolean connecting = active == null && pending != null && pending.isBusyConnecting(now);
-        if (progressed) {
-            progressAt = now;
-        }
         keepaliveInterval = MAX_KEEPALIVE_INTERVAL;
         for (var hold : new ArrayList<>(holds)) {
             keepaliveInterval = Math.min(keepaliveInterval, hold.ttl / KEEPALIVES_PER_TTL);

@@ -20,7 +20,9 @@ final class Hold {
 
     /** The longest wait that a sidecar accepts for several locks. After that, the hold enters the queues again. */
     private static final long MAX_MULTI_LOCK_WAIT = 60 * SECOND;
-    /** A sidecar that is cut off takes a whole retry timeout to reject an acquire, so another one is tried sooner. */
+    /** Extra time for a remote sidecar that responds to keepalives. Only its response tells slow from cut off. */
+    private static final long SLOW_RESPONSE_TIMEOUT = 15 * SECOND;
+    /** The time left for another sidecar, because one that is cut off takes 5 seconds to reject an acquire. */
     private static final long FAILOVER_TIMEOUT = 2 * SECOND;
     private static final int MAX_ABANDONED_ACQUIRES = 1000;
 
@@ -250,6 +252,8 @@ final class Hold {
         } else if (phase == Phase.HELD || phase == Phase.WAITING && problem.isTransient()) {
             if (problem.code().equals("too_many_requests") && BootClock.now() < waitDeadline) {
                 stalledTime = 0; // the sidecar is healthy but cannot accept another waiter, so wait here
+            } else if (failures == 0 && manager.endpoint.hasAlternatives()) {
+                stalledTime = Math.min(stalledTime, Math.max(0, manager.currentRetryTimeout() - FAILOVER_TIMEOUT));
             }
             manager.failOver(request.pipeline());
             retryLater(problem.detail());
@@ -351,12 +355,13 @@ final class Hold {
         } else {
             stalledTime = progressed && request != null && !request.sent ? 0 : stalledTime + waitedTime;
         }
-        if (!wasQueued && !acknowledged && request != null && request.sent
-                && now - Math.max(request.sentAt, manager.progressAt()) > FAILOVER_TIMEOUT) {
-            manager.failOver(request.pipeline());
+        long timeout = manager.currentRetryTimeout();
+        if (stalledTime > timeout && request != null && failures == 0 && request.pipeline().unresponsiveTime < SECOND
+                && !manager.isInOutage() && manager.endpoint.hasAlternatives()) {
+            timeout += SLOW_RESPONSE_TIMEOUT;
         }
         // A waiter that has been queued waits through an outage, for as long as it would wait for the lock.
-        if (wasQueued ? now >= waitDeadline && stalledTime > SECOND : stalledTime > manager.currentRetryTimeout()) {
+        if (wasQueued ? now >= waitDeadline && stalledTime > SECOND : stalledTime > timeout) {
             var cause = !manager.lastFailure.isEmpty() ? manager.lastFailure
                 : !lastError.isEmpty() ? lastError : "no response; the sidecar is hung or the cluster has no quorum";
             manager.recordOutage();

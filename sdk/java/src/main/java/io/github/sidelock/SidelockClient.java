@@ -355,7 +355,7 @@ public class SidelockClient implements AutoCloseable {
         /**
          * Sets how long a call retries during an outage before it throws {@link UnavailableException}. The default is
          * 5 seconds. Later calls during the same outage fail after a second. It affects neither held locks nor waiters
-         * that have entered the queue.
+         * that have entered the queue. A remote sidecar that is only slow gets 15 seconds more for an acquire.
          */
         public Builder retryTimeout(Duration retryTimeout) {
             LockOptions.require(!retryTimeout.isNegative() && !retryTimeout.isZero(), "retry_timeout",
