@@ -163,7 +163,8 @@ func (l *Lock) ReleaseWithExitCode(ctx context.Context, code uint8) error {
 // [Client.NewLockGroup].
 //
 // Locks are not reentrant. If ctx derives from the context of a lock with the same name that this Client holds, waiting
-// could deadlock, so Lock behaves like [Client.TryLock]. With any other context, it logs a warning after 10 s.
+// could deadlock, so Lock behaves like [Client.TryLock]. With any other context, it logs a warning after 10 s. Neither
+// applies to a semaphore if ctx has a deadline, because that wait cannot deadlock.
 //
 // If a program never calls Release, other clients wait for as long as it runs; [Client.With] releases the lock
 // automatically. When the program exits or crashes, a sidecar on the same machine normally releases the lock

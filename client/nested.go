@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"net/url"
 	"slices"
+	"strconv"
 	"time"
 )
 
@@ -41,6 +43,14 @@ func (c *Client) enclosingGrant(ctx context.Context, kind Kind, names []string) 
 	return nil
 }
 
+// isBoundedSemaphoreWait reports whether an acquire waits for a semaphore until a deadline. That never counts as nested,
+// because another holder can free a slot, and the wait ends even if none does.
+func isBoundedSemaphoreWait(ctx context.Context, form url.Values) bool {
+	_, bounded := ctx.Deadline()
+	limit, _ := strconv.Atoi(form.Get("limit"))
+	return bounded && limit > 1
+}
+
 // nestingWarningDelay is how long an acquire waits for a grant of its own client before that is logged.
 const nestingWarningDelay = 10 * time.Second
 
@@ -49,7 +59,7 @@ const nestingWarningDelay = 10 * time.Second
 func (cm *connManager) warnAboutNesting(now dualClockInstant) {
 	waited := map[enclosingGrantKey]time.Duration{} // the shortest of the long waits
 	for h := range cm.holds {
-		if wait := now.since(h.startedAt); h.phase == phaseWaiting && wait >= nestingWarningDelay {
+		if wait := now.since(h.startedAt); h.phase == phaseWaiting && h.canDeadlock && wait >= nestingWarningDelay {
 			for _, name := range h.names {
 				key := enclosingGrantKey{kind: h.kind, name: name}
 				waited[key] = min(wait, cmp.Or(waited[key], forever))

@@ -16,3 +16,20 @@ func TestRule4_LongWaitForOwnGrant_Warns(t *testing.T) {
 		p.wantSlogWarning(p.lockName("own"))
 	}
 }
+
+func TestRule4_BoundedWaitForSemaphore_Queues(t *testing.T) {
+	forEachLanguage(t, func(f *fixture, p *program) {
+		slots := p.lockName("slots")
+		p.acquire("dispatcher", slots, longTTL, "limit=2")
+		p.acquire("worker", slots, longTTL, "limit=2")
+		p.send("nest", "dispatcher", "-")
+		if p.await("dispatcher", "nested").arg == "unsupported" && *customProgram != "" {
+			return
+		}
+		p.send("nest", "dispatcher", "3600")
+		f.awaitQueueLength(slots, 1)
+		p.finish("worker")
+		p.awaitCount("dispatcher", "nested", 2)
+		p.wantArg("dispatcher", "nested", "acquired")
+	})
+}

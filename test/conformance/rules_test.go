@@ -145,7 +145,11 @@ func TestRule4_NestedAcquire_NeverQueuesOrOvertakes(t *testing.T) {
 			for range tc.writers {
 				f.startCompetitor(p, tc.task, lock, false)
 			}
-			for i, wait := range []string{"-", "3600"} {
+			waits := []string{"-", "3600"}
+			if tc.task == "full-semaphore" {
+				waits = waits[:1] // see TestRule4_BoundedWaitForSemaphore_Queues
+			}
+			for i, wait := range waits {
 				p.send("nest", tc.task, wait)
 				p.awaitCount(tc.task, "nested", i+1)
 				if *customProgram != "" && p.await(tc.task, "nested").arg == "unsupported" {

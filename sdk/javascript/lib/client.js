@@ -9,7 +9,7 @@ const {
   InvalidRequestError, LockHeldError, LockLostError, SidelockError, UnavailableError, errorFromProblem,
 } = require("./errors.js");
 const { Grant, releaseAfterBlock } = require("./grant.js");
-const { Hold } = require("./hold.js");
+const { Hold, canDeadlock } = require("./hold.js");
 const {
   callback, candidateValue, checkAcquireSize, parseOptions, resourceName, resourceNames, schemas,
 } = require("./options.js");
@@ -187,7 +187,7 @@ class Client {
     checkAcquireSize(names, options);
     const keys = resourceKeys(kind, names);
     const holdsAnyKey = (block) => block.hold.isInUse && block.keys.some((key) => keys.includes(key));
-    const mayBeNested = !options.isTry && this.#blocks.hasAny(keys);
+    const mayBeNested = canDeadlock(options) && this.#blocks.hasAny(keys);
     const isNested = mayBeNested && (await this.#blocks.awaitingCaller()).some(holdsAnyKey);
     for (;;) {
       this.#checkOpen();

@@ -260,7 +260,7 @@ class Session {
       shortestTTL = Math.min(shortestTTL, hold.ttl);
       delay = Math.min(delay, hold.tick(tick));
       const warnAt = hold.startedAt + NESTING_WARNING_DELAY_MS;
-      if (hold.isWaiting && previousTickAt < warnAt && warnAt <= time) longWaiters.push(hold);
+      if (hold.isWaiting && hold.canDeadlock && previousTickAt < warnAt && warnAt <= time) longWaiters.push(hold);
     }
     if (longWaiters.length > 0) setImmediate(() => this.#warnAboutNesting(longWaiters)); // a logger may block
     this.#keepAliveInterval = Math.min(MAX_KEEPALIVE_INTERVAL_MS, shortestTTL / KEEPALIVES_PER_TTL);

@@ -344,7 +344,7 @@ final class Hold {
     }
 
     private void tickWaiting(long now, long waitedTime, boolean progressed) {
-        if (!longWaitReported && now - startedAt > NestingGuard.WARNING_DELAY) {
+        if (!longWaitReported && now - startedAt > NestingGuard.WARNING_DELAY && !options.isBoundedSemaphoreWait()) {
             longWaitReported = true;
             manager.nestingGuard.addLongWaiter(this);
         }

@@ -85,6 +85,11 @@ public final class LockOptions {
         return priority != 0;
     }
 
+    /** Such a wait never counts as nested: another holder can free a slot, and the wait ends even if none does. */
+    boolean isBoundedSemaphoreWait() {
+        return limit > 1 && maxWaitNanos(BootClock.FOREVER) < BootClock.FOREVER;
+    }
+
     boolean hasRound() {
         return round != null;
     }

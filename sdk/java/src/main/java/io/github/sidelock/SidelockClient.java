@@ -74,7 +74,8 @@ public class SidelockClient implements AutoCloseable {
 
     /**
      * Acquires a lock. Waiters are served in order. Locks are not reentrant: if the thread already holds the lock,
-     * the method does not wait, and succeeds only if there is a free slot and no queue.
+     * the method does not wait, and succeeds only if there is a free slot and no queue. A semaphore with a
+     * {@link LockOptions.Builder#maxWait} cannot deadlock, and waits as usual.
      *
      * @throws LockHeldException if the lock is still held after {@link LockOptions.Builder#maxWait}
      * @throws LockLostException if {@link LockOptions.Builder#maxHold} passed before the work could start
@@ -216,7 +217,7 @@ public class SidelockClient implements AutoCloseable {
         Supplier<SidelockException> error;
         try {
             manager.locked(() -> {
-                if (manager.nestingGuard.holdsAny(Thread.currentThread(), resource)) {
+                if (!options.isBoundedSemaphoreWait() && manager.nestingGuard.holdsAny(Thread.currentThread(), resource)) {
                     hold.markNested();
                 }
                 manager.add(hold);
