@@ -39,7 +39,7 @@ export interface ClientOptions {
    */
   retryTimeout?: Duration | undefined;
   /**
-   * How long close, and a leader loop that is stopped, wait for your callbacks. After that, their locks are lost and
+   * How long the work may take to stop after close, or after a leader loop is stopped. Its lock is then lost and
    * left to expire. Default: "30s".
    */
   closeTimeout?: Duration | undefined;
@@ -268,8 +268,9 @@ export class Client {
 
   /**
    * Cancels all waits, stops the leader loops and observers, reports all other grants as lost, and disconnects. It waits
-   * up to closeTimeout for the callbacks of withLock and lead, and up to its grace period for any other grant. A lock
-   * that has not been released by then is left to expire, because its work may still be running.
+   * up to closeTimeout for the callbacks of withLock and lead, and up to its grace period for any other grant. Each lock
+   * is renewed until it is released or closeTimeout passes, if necessary in the background. It then expires, because
+   * its work may still be running.
    */
   close(): Promise<void>;
   /** Calls close, for `await using`. */

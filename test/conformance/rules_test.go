@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/url"
 	"slices"
 	"strings"
 	"syscall"
@@ -32,6 +33,72 @@ func (p *program) wantArg(task, event, want string) {
 	}
 }
 
+// awaitClose waits until the close of the task "client" has returned, and reports whether it succeeded.
+func (p *program) awaitClose() bool {
+	p.t.Helper()
+	testcluster.Eventually(p.t, testenv.Timeout, p.name+": close", func() error {
+		if p.count("client", "closed")+p.count("client", "close-refused") == 0 {
+			return errors.New("it has not returned")
+		}
+		return nil
+	})
+	return p.count("client", "closed") > 0
+}
+
+// The task uses a try-lock, because that returns a plain grant in every language.
+func TestRule1_CloseUnderRunningWork_RenewsUntilRelease(t *testing.T) {
+	f, programs := startWithSingleNode(t, "CONFORMANCE_CLOSE_TIMEOUT=3600")
+	for _, p := range programs {
+		p.send("trylock", "work", p.lockName("work"), ttl, "ignore_loss=true")
+		p.await("work", "acquired")
+		f.startCompetitor(p, "work", p.lockName("work"), false)
+		p.send("close", "client")
+	}
+	for _, p := range programs {
+		if p.awaitClose() {
+			p.awaitLoss("work", "client_closed", "closed")
+		}
+	}
+	// This lease outlasts any that is no longer renewed.
+	f.do("POST", "/v1/locks/timer", url.Values{"ttl": {fmt.Sprint(ttl+1, "s")}}, new(any))
+	f.awaitEvent(client.KindLock, "timer", "expired")
+	for _, p := range programs {
+		p.wantCount("work", competitorGranted, 0)
+	}
+	for _, p := range programs {
+		p.send("finish", "work")
+		p.wantStoppedBeforeNextGrant("work")
+	}
+}
+
+func TestRule1_SidecarRestartsAfterClose_ResumesLease(t *testing.T) {
+	f, programs := startWithSingleNode(t, "CONFORMANCE_CLOSE_TIMEOUT=3600")
+	for _, p := range programs {
+		p.send("trylock", "work", p.lockName("work"), 6*ttl, "ignore_loss=true") // a close may wait for 5% of the TTL
+		p.await("work", "acquired")
+		p.send("close", "client")
+	}
+	for _, p := range programs {
+		p.awaitClose()
+	}
+	f.restart(func() {})
+	f.awaitConnectedClients(len(programs))
+}
+
+func TestRule1_GrantOutlastsCloseTimeout_Expires(t *testing.T) {
+	f, programs := startWithSingleNode(t, "CONFORMANCE_CLOSE_TIMEOUT=3")
+	for _, p := range programs {
+		p.send("trylock", "stuck", p.lockName("stuck"), ttl, "ignore_loss=true")
+		p.await("stuck", "acquired")
+		p.send("close", "client")
+	}
+	for _, p := range programs {
+		if p.awaitClose() {
+			f.awaitEvent(client.KindLock, p.lockName("stuck"), "expired")
+		}
+	}
+}
+
 func TestRule1_CloseUnderStuckWork_ReturnsWithoutReleasing(t *testing.T) {
 	f, programs := startWithSingleNode(t, "CONFORMANCE_CLOSE_TIMEOUT=1")
 	var closed []*program
@@ -41,13 +108,7 @@ func TestRule1_CloseUnderStuckWork_ReturnsWithoutReleasing(t *testing.T) {
 		p.send("close", "client")
 	}
 	for _, p := range programs {
-		testcluster.Eventually(t, testenv.Timeout, p.name+": close", func() error {
-			if p.count("client", "closed")+p.count("client", "close-refused") == 0 {
-				return errors.New("it has not returned")
-			}
-			return nil
-		})
-		if p.count("client", "closed") > 0 {
+		if p.awaitClose() {
 			closed = append(closed, p)
 		} else {
 			f.awaitElection(p.lockName("close"), "stuck", 0)

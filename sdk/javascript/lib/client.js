@@ -158,9 +158,11 @@ class Client {
       if (!isLeaderLoop) hold.abandon("client_closed", "the client was closed");
       if (block) return await block.drain(this.#closeTimeout);
       if (hold.isLost) await sleepUnlessAborted(Math.min(hold.grace, this.#closeTimeout)); // lets the work stop
-      return await (hold.isLost ? hold.leaveToExpire() : hold.release({})); // the work of a lost hold may still run
+      if (!hold.isLost) return await hold.release({});
+      // The work may still run. It may also be the caller, so waiting for its release could use up the timeout.
+      return hold.grace < this.#closeTimeout ? hold.expireInBackground(session.closeDeadline) : await hold.leaveToExpire();
     }));
-    session.close();
+    session.closeWhenIdle();
   }
 
   #checkOpen() {

@@ -49,6 +49,7 @@ class Session {
   #logger;
   #pending; // opened, but not yet active
   #retired = new Set(); // replaced, but still carrying holds
+  #closesWhenIdle = false;
   #connectFailures = 0;
   #reconnectAt = -Infinity;
   #keepAliveInterval = MAX_KEEPALIVE_INTERVAL_MS;
@@ -128,8 +129,10 @@ class Session {
     else this.#timer?.unref();
   }
 
-  /** Closes all connections. Releases that are still being retried are abandoned. */
-  close() {
+  /** Closes all connections once no hold needs them. Releases that are being retried in the background are abandoned. */
+  closeWhenIdle() {
+    this.#closesWhenIdle = true;
+    if ([...this.holds].some((hold) => hold.needsConnection)) return;
     this.closed = true;
     clearTimeout(this.#timer);
     for (const pipeline of [this.active, this.#pending, ...this.#retired]) pipeline?.closeAfterAbandons();
@@ -181,7 +184,8 @@ class Session {
     if (!this.active) this.connectProblem = problem;
     for (const hold of this.holds) {
       if (!this.active) hold.handleDisconnect(problem);
-      if (!hold.inBackground) delay = Math.min(delay, hold.isHeld ? urgentDelay : REMOTE_RECONNECT_INTERVAL_MS);
+      if (hold.isRenewed) delay = Math.min(delay, urgentDelay);
+      else if (!hold.inBackground) delay = Math.min(delay, REMOTE_RECONNECT_INTERVAL_MS);
     }
     pipeline.avoidAddress();
     this.#reconnectAt = time + delay;
@@ -240,6 +244,7 @@ class Session {
       clearTimeout(this.#timer);
       this.#timer = undefined;
     }
+    if (this.#closesWhenIdle) this.closeWhenIdle();
   }
 
   /** Does all work that is due, and returns the time until the next tick. */

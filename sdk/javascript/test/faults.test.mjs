@@ -148,7 +148,7 @@ test("maxHold is enforced while the event loop is blocked, and does not complete
 
 // The abandon may still be in a buffer of this process, and a close without it would release the lock.
 test("close leaves a pipeline open until its abandon has had a response", async (t) => {
-  const { client, pipelines, received } = await startFakeSidecar(t, { abandon: () => [] });
+  const { client, pipelines, received } = await startFakeSidecar(t, { abandon: () => [] }, { closeTimeout: "0s" });
   await client.lock("a", { grace: "10ms" });
   const destroy = t.mock.method(http.ClientRequest.prototype, "destroy");
   await client.close();
@@ -160,7 +160,7 @@ test("close leaves a pipeline open until its abandon has had a response", async 
 
 // The sidecar may have granted the resume by the time that the connection closes, which would then release the lock.
 test("close abandons a resume that has had no response", async (t) => {
-  const { client, pipelines, received } = await startFakeSidecar(t, { resume: () => [] });
+  const { client, pipelines, received } = await startFakeSidecar(t, { resume: () => [] }, { closeTimeout: "0s" });
   const lock = await client.lock("a", { grace: "10ms" });
   pipelines[0].write("not an object");
   await eventually(() => received("resume").length === 1);

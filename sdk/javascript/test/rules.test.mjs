@@ -38,6 +38,21 @@ test("work that never returns holds up neither close nor the exit of the process
   assert.equal((await getLock(name)).state, "held");
 });
 
+test("a closed client disconnects only after its last grant has been released", async (t) => {
+  const { client, received, pipelines } = await startFakeSidecar(t, {}, { closeTimeout: "1h" });
+  const lock = await client.lock("a", { grace: "50ms" });
+  await client.close();
+  await assert.rejects(lock.release(), { reason: "client_closed" });
+  assert.deepEqual([received("abandon").length, received("release").length], [0, 1]);
+  await eventually(() => pipelines.every(({ closed }) => closed));
+});
+
+test("the renewals of a closed client do not keep the process alive", () => runProgram(`
+  import { Client } from "sidelock";
+  const client = new Client({ closeTimeout: "1h", retryTimeout: "1m" });
+  await client.lock("${uniqueName()}", { grace: "50ms" });
+  await client.close();`));
+
 test("close stops a leader without a loss, and lead reports an error of the draining work", async (t) => {
   const { client, warnings } = newClient(t, { closeTimeout: "1000h" }); // too long for a timer
   await assert.rejects(client.lead(uniqueName(), async (leadership) => {

@@ -27,6 +27,8 @@ final class ConnectionManager {
     private static final int MAX_MISSED_KEEPALIVES = 4;
     private static final long MAX_SILENCE = 5 * SECOND;
     private static final long IDLE_TIMEOUT = 30 * SECOND;
+    /** How long a closed client waits for the responses to its last releases and abandons. */
+    private static final long DISCONNECT_TIMEOUT = 2 * SECOND;
     /** How long an acquire retries if an earlier one has already found the cluster unavailable. */
     private static final long FAIL_FAST_TIMEOUT = SECOND;
     /** How long an outage is remembered if no request shows that it is over. */
@@ -59,6 +61,7 @@ final class ConnectionManager {
     private Pipeline pending; // opened but not yet active
     private Thread monitor;
     private boolean closed;
+    private long disconnectAt; // when to discard the remaining holds; 0 until close has returned
     private int failures; // consecutive pipeline failures
     private int openTimeouts; // pending pipelines that have timed out since one responded
     private long reconnectAt;
@@ -223,6 +226,10 @@ final class ConnectionManager {
         for (var hold : new ArrayList<>(holds)) {
             keepaliveInterval = Math.min(keepaliveInterval, hold.ttl / KEEPALIVES_PER_TTL);
             hold.tick(now, connecting ? 0 : runTime, progressed);
+        }
+        if (disconnectAt != 0) {
+            discardHolds(hold -> now >= disconnectAt
+                || hold.isHeldOrLost() && !hold.isRenewed() && hold.requests.isEmpty());
         }
         nestingGuard.warnAboutLongWaiters();
         progressed = false;
@@ -399,26 +406,45 @@ final class ConnectionManager {
         }
     }
 
+    /** Fails the selected acquires and loses the selected grants, because the client is closing. */
+    void abortHolds(Predicate<Hold> isSelected) {
+        holds.stream().filter(isSelected).toList()
+            .forEach(hold -> hold.abort(Hold.CLIENT_CLOSED, "the client was closed", null));
+    }
+
     /**
-     * Declares all grants lost, gives their work the grace period to stop, but no more than {@code timeout}, and
-     * abandons the rest. It takes the lock.
+     * Declares all grants lost, and has them renewed until they are released or {@code timeout} passes. It waits only
+     * for their grace period, because the work may itself be waiting for the caller. It takes the lock.
      */
     void close(long timeout) {
         locked(() -> {
             closed = true;
             long grace = holds.stream().filter(Hold::isHeldOrLost).mapToLong(Hold::grace).max().orElse(0);
-            List.copyOf(holds).forEach(hold -> hold.abort("client_closed", "the client was closed", null));
+            long deadline = BootClock.now() + timeout;
+            abortHolds(hold -> true);
+            holds.forEach(hold -> hold.renewUntil = Math.min(hold.renewUntil, deadline));
             // A leader loop has already given up on the work of a hold that has timed out.
             awaitHolds(hold -> hold.signal.loss == null || !hold.signal.loss.reason().equals("close_timeout"),
                 Math.min(grace, timeout));
-            holds.forEach(Hold::leaveToExpire);
-            awaitHolds(hold -> !hold.isHeldOrLost() || !hold.requests.isEmpty(),
-                Math.min(2 * SECOND, currentRetryTimeout()));
-            List.copyOf(holds).forEach(hold -> hold.finish(null));
-            retire(active);
-            retire(pending);
+            holds.forEach(Hold::enforceMaxHold);
+            awaitHolds(hold -> !hold.isHeldOrLost() || !hold.isRenewed() && !hold.requests.isEmpty(),
+                Math.min(DISCONNECT_TIMEOUT, currentRetryTimeout()));
+            discardHolds(hold -> !hold.isRenewed());
+            disconnectAt = deadline + DISCONNECT_TIMEOUT;
+            if (holds.isEmpty()) {
+                retire(active);
+                retire(pending);
+            }
             scheduleTick(0);
         });
+    }
+
+    /** Discards the selected holds without releasing a grant that is in use. */
+    private void discardHolds(Predicate<Hold> isSelected) {
+        for (var hold : holds.stream().filter(isSelected).toList()) {
+            hold.leaveToExpire();
+            hold.finish(null);
+        }
     }
 
     /** Waits until no hold is busy, or the timeout elapses. */

@@ -17,6 +17,7 @@ import java.util.function.Supplier;
  */
 final class Hold {
     static final String MAX_HOLD_EXCEEDED = "max_hold_exceeded";
+    static final String CLIENT_CLOSED = "client_closed";
 
     /** The longest wait that a sidecar accepts for several locks. After that, the hold enters the queues again. */
     private static final long MAX_MULTI_LOCK_WAIT = 60 * SECOND;
@@ -42,7 +43,7 @@ final class Hold {
     volatile long token;
     /** When the work must stop, which is a grace period before the lease can expire. */
     volatile long stopAt;
-    /** When the grant reaches its maximum hold time, or is left to expire. */
+    /** When the grant reaches its maximum hold time or the close timeout, or is left to expire. */
     volatile long renewUntil = FOREVER;
     /** Whether a thread other than the acquiring one has used the grant. */
     volatile boolean handedOver;
@@ -398,6 +399,8 @@ final class Hold {
     void abort(String reason, String detail, Throwable cause) {
         if (phase == Phase.WAITING) {
             failAcquire(() -> new UnavailableException(reason, resource + ": " + detail, cause));
+        } else if (phase == Phase.HELD && reason.equals(CLIENT_CLOSED)) {
+            signal.raise(newLoss(reason, detail, cause)); // the lease is still renewed and resumed while the work stops
         } else {
             lose(reason, detail, cause);
         }
@@ -411,6 +414,11 @@ final class Hold {
             }
             requests.abandonAll();
         }
+    }
+
+    /** Reports whether a sidecar still renews the lease for work that may be running. */
+    boolean isRenewed() {
+        return (isHeld() || phase == Phase.LOST && !requests.isEmpty()) && BootClock.now() < renewUntil;
     }
 
     /** Stops the renewals of a lost grant, so that closing the connection does not release it. */

@@ -169,6 +169,11 @@ public class LeaderLoop implements AutoCloseable {
         }
     }
 
+    /** Reports whether the task is running under this hold. It requires the manager's lock. */
+    boolean leadsWith(Hold hold) {
+        return current == hold;
+    }
+
     void requestStop() {
         manager.locked(() -> {
             if (closed) {

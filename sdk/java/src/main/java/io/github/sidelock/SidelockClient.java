@@ -186,14 +186,20 @@ public class SidelockClient implements AutoCloseable {
     }
 
     /**
-     * Stops the leader loops, fails the pending acquires and closes the connection. Grants that are still held are
-     * lost. One that is not released within its grace period is left to expire, because its work may still be running.
-     * The method waits for application code for at most {@link Builder#closeTimeout} in total.
+     * Stops the leader loops, reports all other grants as lost, and fails the pending acquires. Each lock is renewed
+     * until its grant is released, by any thread, or {@link Builder#closeTimeout} passes. It then expires, because its
+     * work may still be running.
+     *
+     * <p>The method waits for the leader loops, and for the grace period of the other grants, but for at most the close
+     * timeout in total. The remaining renewals continue on daemon threads.
      */
     @Override
     public void close() {
         long deadline = BootClock.now() + closeTimeout;
-        loops.forEach(LeaderLoop::requestStop);
+        manager.locked(() -> {
+            loops.forEach(LeaderLoop::requestStop);
+            manager.abortHolds(hold -> hold.isHeld() && loops.stream().noneMatch(loop -> loop.leadsWith(hold)));
+        });
         loops.forEach(LeaderLoop::close);
         closed = true;
         observers.forEach(ElectionObserver::close);
@@ -366,8 +372,8 @@ public class SidelockClient implements AutoCloseable {
         }
 
         /**
-         * Sets how long closing the client or a {@link LeaderLoop} waits for the work to stop. The default is 30
-         * seconds. A grant that is still in use by then is lost and left to expire.
+         * Sets how long the work may take to stop once the client or a {@link LeaderLoop} is closed. The default is
+         * 30 seconds. A grant that is still in use by then is lost and left to expire.
          */
         public Builder closeTimeout(Duration closeTimeout) {
             LockOptions.require(!closeTimeout.isNegative(), "close_timeout", "closeTimeout must not be negative");

@@ -242,6 +242,20 @@ public class RuntimeTest {
         child.get().close();
     }
 
+    @Test
+    public void closeReportsLossesBeforeItWaitsForLeaders() throws Exception {
+        var lock = client.lock(name, LONG_TTL);
+        client.lead(name, "", LONG_TTL, leadership -> {
+            terms.add(leadership);
+            finish.acquireUninterruptibly();
+        });
+        var leadership = terms.take();
+        new Thread(client::close).start();
+        lock.awaitLoss();
+        leadership.check();
+        assertEquals("client_closed", assertThrows(LockLostException.class, lock::close).code());
+    }
+
     /** A program whose leader fails while a shutdown hook closes the client. */
     static final class FailureAtShutdown {
         public static void main(String[] args) throws Exception {

@@ -208,25 +208,31 @@ public class SidelockClientTest {
     }
 
     @Test
-    public void closeFailsWaitersAndLeavesGrantsToExpire() throws Exception {
+    public void closeFailsWaitersAndKeepsGrantsUntilAnyThreadReleasesThem() throws Exception {
         var options = LockOptions.builder().ttl(Duration.ofMinutes(5)).grace(Duration.ofMillis(10)).build();
         var lock = client.lock(name, options);
         var waiter = pool.submit(() -> client.lock(name));
         eventually(() -> count("queue") == 1);
         client.close();
         assertTrue(assertThrows(ExecutionException.class, waiter::get).getCause() instanceof UnavailableException);
-        assertEquals("client_closed", assertThrows(LockLostException.class, lock::close).code());
+        assertEquals("client_closed", assertThrows(LockLostException.class, lock::check).code());
         eventually(() -> count("queue") == 0);
         try (var other = SidelockClient.builder().server(relay.address()).build()) {
             var brief = LockOptions.builder().maxWait(Duration.ofMillis(200)).build();
             assertEquals(Optional.empty(), other.tryLock(name, brief)); // the work may still have been running
+            assertFalse(relay.hasSeen("\"op\":\"abandon\""));
+            pool.submit(() -> assertThrows(LockLostException.class, lock::close)).get();
+            other.lock(name).close();
         }
+        eventually(() -> clientThreads().isEmpty());
         assertThrows(IllegalStateException.class, () -> client.lock(name));
     }
 
     /** The sidecar may have granted the resume by the time that the connection closes, which would release the lock. */
     @Test
     public void closeAbandonsAResumeThatHasHadNoResponse() throws Exception {
+        client = SidelockClient.builder().server(relay.address()).retryTimeout(Duration.ofSeconds(30))
+            .closeTimeout(Duration.ZERO).build();
         var options = LockOptions.builder().ttl(Duration.ofMinutes(5)).grace(Duration.ofMillis(10)).build();
         var lock = client.lock(name, options);
         relay.dropRequests = true;
