@@ -37,7 +37,7 @@ func TestRun_NestedUnderSameLock_NeverQueues(t *testing.T) {
 		"exclusive":              {args: "nightly", state: enclosing},
 		"shared":                 {args: "nightly --shared", state: enclosing, available: true},
 		"shared behind a writer": {args: "nightly --shared", state: enclosing},
-		"full semaphore":         {args: "nightly --limit 2 --wait 1h", state: enclosing},
+		"full semaphore":         {args: "nightly --limit 2", state: enclosing},
 		"multi-lock":             {args: "another nightly", state: enclosing},
 		"holders truncated":      {args: "nightly --shared", state: truncated},
 		"holders unknown":        {args: "nightly", state: "invalid"},
@@ -73,4 +73,19 @@ func TestRun_NestedUnderSameLock_NeverQueues(t *testing.T) {
 			p.awaitExit()
 		})
 	}
+}
+
+func TestRun_NestedBoundedWaitForSemaphore_Queues(t *testing.T) {
+	t.Parallel()
+	s := newFakeSidecar(t)
+	p := startNested(t, s, "nightly --limit 2 --wait 1h")
+	inner := s.nextStream(t)
+	if inner.form.Get("wait") == "0s" {
+		t.Error("the request does not wait")
+	}
+	inner.grantLock(31, longTTL, longTTL)
+	for range 3 {
+		close(s.nextRelease(t).proceed)
+	}
+	p.awaitExit()
 }
