@@ -19,4 +19,5 @@ curl -K - -sS --noproxy '*' --path-as-is --fail-with-body "$url" <<<"$key" | jq 
   "\(.at) \(.event) \(.owner), token \(.token), through \(.via_node)" +
   (if .held_ms then ", held \(.held_ms | seconds)" +
     ", renewed \(.last_renewed_ago_ms | seconds) before" else "" end) +
+  (if .loss_reason then ", lost: \(.loss_reason)" else "" end) +
   (if .message then ": \(.message)" else "" end)'

@@ -42,6 +42,8 @@ func TestRequests_MapToCommands(t *testing.T) {
 		{"PUT", "/v1/locks/deploy", "lease=" + clientLeaseID, lease.Command{Op: lease.OpRenew, Kind: lease.KindLock, Name: "deploy", Lease: clientLeaseID}},
 		{"DELETE", "/v1/locks/deploy", "lease=" + clientLeaseID, lease.Command{Op: lease.OpRelease, Kind: lease.KindLock, Name: "deploy", Lease: clientLeaseID}},
 		{"DELETE", "/v1/locks/deploy?token=42", "lease=" + clientLeaseID, lease.Command{Op: lease.OpRelease, Kind: lease.KindLock, Name: "deploy", Lease: clientLeaseID, Token: 42}},
+		{"DELETE", "/v1/locks/deploy?loss_reason=deadline", "lease=" + clientLeaseID, lease.Command{Op: lease.OpRelease, Kind: lease.KindLock, Name: "deploy", Lease: clientLeaseID, LossReason: lease.LossDeadline}},
+		{"DELETE", "/v1/locks/deploy?loss_reason=unheard_of", "lease=" + clientLeaseID, lease.Command{Op: lease.OpRelease, Kind: lease.KindLock, Name: "deploy", Lease: clientLeaseID}},
 		{"DELETE", "/v1/locks/deploy?not_started=true", "lease=" + clientLeaseID, lease.Command{Op: lease.OpRelease, Kind: lease.KindLock, Name: "deploy", Lease: clientLeaseID, JobNotStarted: true}},
 		{"DELETE", "/v1/locks/deploy?exit_code=0", "lease=" + clientLeaseID, lease.Command{Op: lease.OpRelease, Kind: lease.KindLock, Name: "deploy", Lease: clientLeaseID, ExitCode: new(uint8(0))}},
 		{"PUT", "/v1/values/deploy", "value=row+4%0A", lease.Command{Op: lease.OpStoreLockValue, Name: "deploy", NewLockValue: &lease.LockValueWrite{Data: "row 4\n"}}},

@@ -111,6 +111,9 @@ func TestFormats_MatchGoldenFile(t *testing.T) {
 	for n := range uint8(len(opHandlers)) {
 		now += fmt.Sprintf("%d: %v, %v, %v\n", n, ResourceKind(n), EndReason(n), EventType(n))
 	}
+	for n, name := range lossReasonNames {
+		now += fmt.Sprintf("loss reason %d: %q\n", n, name)
+	}
 	if *update {
 		if err := os.WriteFile(file, []byte(now), 0o644); err != nil {
 			t.Fatal(err)

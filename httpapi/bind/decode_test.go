@@ -206,7 +206,7 @@ func FuzzDecode(f *testing.F) {
 
 func TestParameters_DefinitionsAreComplete(t *testing.T) {
 	for _, p := range parameters {
-		checkedLater := p.Name == "op" || p.Name == "id" && p.JSON == jsonString
+		checkedLater := p.Name == "op" || p.Name == "loss_reason" || p.Name == "id" && p.JSON == jsonString
 		binary := p.Name == "value" && p.goType == reflect.TypeFor[service.LockValue]()
 		if p.parse(reflect.New(p.goType).Interface(), "\x00") == "" && !checkedLater && !binary {
 			t.Errorf("%s: every value is accepted", p.Name)

@@ -8,7 +8,7 @@ import {
 } from './dom.js';
 import {
   countHolders, countWaiters, formatNumber, formatPreciseDuration, formatTime, holdersOf, invisibleCharacter,
-  isFailure, isTerminalEvent, parseOwnerProcess, pluralize, resourcePath, waitersOf,
+  isTerminalEvent, parseOwnerProcess, pluralize, resourcePath, waitersOf,
 } from './format.js';
 import { describeJob, explainJobStatus, setJobBadge } from './jobs.js';
 import { createPoller } from './poller.js';
@@ -118,7 +118,7 @@ function createDetailPanel(resource) {
     setVisible(chartTitle, timeline.list.length > 0);
     setText(chartNote, timeline.omitted);
     setVisible(chartNote, timeline.omitted !== '');
-    const abnormal = history.abnormal_events.filter((e) => isFailure(e.event) || e.message);
+    const abnormal = history.abnormal_events;
     const grantedAt = new Map([...history.abnormal_events, ...history.events].filter((e) => e.event === 'granted')
       .map((e) => [e.token, Date.parse(e.at)]));
     // held_ms is in cluster time, which excludes periods without a Raft leader, so use the wall time if it is longer.
@@ -270,11 +270,12 @@ const eventKey = (e) => `${eventIdentity(e)}\n${e.ordinal}`;
 
 function createEventItem(e) {
   const terminal = isTerminalEvent(e.event);
-  const item = el('li', { class: e.event },
+  const item = el('li', { class: e.loss_reason ? 'bad' : e.event },
     el('time', { datetime: e.at, title: e.at }, formatTime(e.at)), ' ',
     el('span', { class: 'event' }, e.event.replace('_', ' ')), ' ', ownerElement(e),
     e.message ? el('span', { class: 'message' }, `“${e.message}”`) : null,
     el('span', { class: 'secondary details' }, [
+      e.loss_reason && `lost: ${e.loss_reason}`,
       e.round_failed && 'job failed',
       e.token && `token ${e.token}`,
       e.event.startsWith('value_') && e.value_version

@@ -47,6 +47,7 @@ export function buildTimeline(history, state) {
       g.from ??= at - e.held_ms;
       Object.assign(g, { to: at, status: statusByEvent[e.event], event: e.event, message: e.message });
       if (e.round_failed && e.event === 'released') Object.assign(g, { status: 'failed', event: 'job failed' });
+      if (e.loss_reason) Object.assign(g, { status: 'lost', event: `lost: ${e.loss_reason}` });
     } else {
       continue;
     }

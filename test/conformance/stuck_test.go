@@ -95,6 +95,10 @@ func TestClient_MaxHoldExceeded_ExpiresUnlessWorkStops(t *testing.T) {
 		p.send("finish", "slow")
 		p.await("slow", "lost")
 		f.awaitEvent(client.KindLock, p.lockName("slow"), "released")
+		history, err := admin.New(f.competitor).History(t.Context(), client.KindLock, p.lockName("slow"))
+		if err != nil || len(history.AbnormalEvents) != 1 || history.AbnormalEvents[0].LossReason != "max_hold_exceeded" {
+			t.Errorf("%s: the history is %+v, %v; want a release with the loss reason max_hold_exceeded", p.name, history, err)
+		}
 		if r := f.lockState(p.lockName("slow")).Round; r == nil || r.State != "lost" {
 			t.Errorf("%s: the round is %+v, want it to be lost", p.name, r)
 		}

@@ -202,3 +202,15 @@ func TestTimeline_ManyRows_PacesRequests(t *testing.T) {
 		t.Errorf("the page requested %d histories within a second, want 1 to 10", busiestSecond)
 	}
 }
+
+func TestTimeline_ReleaseWithLossReason_ShowsLoss(t *testing.T) {
+	t.Parallel()
+	n := testcluster.Start(t, 1).Nodes[0]
+	held := n.Post("/v1/locks/export", "ttl", "10m").Want(t, 201).Body
+	n.Delete("/v1/locks/export", "lease", held.Lease, "loss_reason", "deadline").Want(t, 200)
+	p := openPage(t, n)
+	p.showView("timeline")
+	p.awaitCondition("document.querySelector('#timelines .bar.lost a') !== null")
+	mustEvaluate[any](p, "document.querySelector('#timelines .bar.lost a').click()")
+	p.awaitText("#detail-body", "Recent losses", "lost: deadline")
+}

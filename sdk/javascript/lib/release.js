@@ -36,7 +36,7 @@ class Release {
   constructor(session, hold, params) {
     this.#session = session;
     this.#hold = hold;
-    this.#params = params;
+    this.#params = { ...params, loss_reason: hold.lostError?.reason };
     this.#wasOverdue = hold.isOverdue;
     if (params.not_started || hold.lostError) this.#timeout = CLEANUP_TIMEOUT_MS;
     else if (this.#hasExitCode && !this.#wasOverdue) this.#timeout = MAX_OUTAGE_MS;

@@ -7,7 +7,7 @@ import sys
 import unittest
 from unittest import mock
 
-from support import LONG_TTL, TIMEOUT, TestCase, eventually, lock_state, revoke
+from support import LONG_TTL, TIMEOUT, TestCase, call, eventually, lock_state, revoke
 
 from sidelock import InvalidRequestError, LockHeldError, LockLostError
 from sidelock._watchdog import LoopWatchdog
@@ -118,6 +118,8 @@ class AsyncClientTest(TestCase):
                 self.assertRaises(LockLostError, leadership.check)
                 self.await_queue(0)
         self.assertEqual(raised.exception.reason, "client_silent")
+        losses = call("GET", f"elections/{self.name}/history")["abnormal_events"]
+        self.assertEqual([loss.get("loss_reason", loss["event"]) for loss in losses], ["client_silent"])
         await lock.release()  # a lock has no such limit by default
         await (await waiter).release()
 

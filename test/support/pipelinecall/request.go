@@ -58,6 +58,9 @@ func ToHTTPRequest(c *api.PipelineRequest) Request {
 	if c.Rerun {
 		r.Form.Set("rerun", "true")
 	}
+	if c.LossReason != "" {
+		r.Query.Set("loss_reason", c.LossReason)
+	}
 	if c.NotStarted {
 		r.Query.Set("not_started", "true")
 	}

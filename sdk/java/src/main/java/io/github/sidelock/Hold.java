@@ -457,6 +457,9 @@ final class Hold {
         } else if (exitCode != null) {
             fields.put("exit_code", exitCode);
         }
+        if (signal.loss != null) {
+            fields.put("loss_reason", signal.loss.reason());
+        }
         release = new Release(manager, this, fields);
         phase = Phase.RELEASING;
         failures = 0;
