@@ -152,7 +152,8 @@ func (l *Lock) ReleaseWithExitCode(ctx context.Context, code uint8) error {
 
 // Lock acquires the named lock, waiting in the queue if necessary. ctx bounds only the wait; canceling it has no
 // effect once the lock is granted. If ctx is done first, the call leaves the queue, which can take up to a second,
-// and the error matches [ErrHeld] if the lock was held by another client.
+// and the error matches [ErrHeld] if the lock was held by another client. After a deadline, its [*Error] lists the
+// holders, unless the sidecar is slow to confirm that the call has left the queue.
 //
 // The lock is held until [Lock.Release] is called. Run the work under [Lock.Context], which is canceled before
 // another client can acquire the lock. Call Release even if the lock is lost: until then, the lock may remain

@@ -286,7 +286,7 @@ export class SidelockError extends Error {
 /** The lock was still held by others when the wait was over. */
 export class LockHeldError extends SidelockError {
   readonly name: "LockHeldError";
-  /** The holders, if the sidecar listed them. It does so only for a request that did not wait. */
+  /** The holders when the wait ended. It is empty if the sidecar did not list them in time. */
   readonly holders: readonly { owner: string; token: number }[];
 }
 /** The lock was lost, so the work may be incomplete. If the work threw an error of its own, that is the cause. */

@@ -91,7 +91,7 @@ class Program {
         if (e instanceof TaskException) return "failed";
         if (e instanceof LockLostException || e.getCause() instanceof LockLostException) return "lost " + e;
         if (e instanceof InterruptedException) return "canceled";
-        if (e instanceof LockHeldException) return "held";
+        if (e instanceof LockHeldException) return "held " + e;
         if (e instanceof RoundDoneException) return "round-done";
         if (e instanceof RoundFailedException) return "round-failed";
         if (e instanceof UnavailableException) return "unavailable " + e;
@@ -259,7 +259,7 @@ class Program {
             client().lockAll(names(), builder.build()).close();
             emit("nested acquired");
         } catch (SidelockException e) {
-            emit("nested " + outcome(e));
+            emit("nested " + outcome(e).split(" ")[0]);
         }
     }
 

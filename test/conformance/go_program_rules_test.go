@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
+	"strings"
 	"time"
 
 	"github.com/sidelock/sidelock/client"
@@ -63,7 +64,7 @@ func (t *task) nest(ctx context.Context, wait string) {
 		err = inner.Release(ctx)
 	}
 	if err != nil {
-		t.emit("nested", outcome(err))
+		t.emit("nested", strings.Fields(outcome(err))[0])
 		return
 	}
 	t.emit("nested", "acquired")

@@ -214,7 +214,7 @@ func outcome(err error) string {
 	} {
 		switch {
 		case !errors.Is(err, o.err):
-		case o.name == "lost", o.name == "unavailable":
+		case o.name == "lost", o.name == "held", o.name == "unavailable":
 			return o.name + " " + err.Error()
 		default:
 			return o.name

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/client"
+	"github.com/sidelock/sidelock/test/support/testcluster"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 func TestHolders_ListsCurrentHoldersInOrder(t *testing.T) {
@@ -73,6 +75,37 @@ func TestHoldersAndLeader_Unknown_IsAnError(t *testing.T) {
 			wantLeaderResult(all, "read", "unavailable")
 		})
 	}
+}
+
+func TestRule7_WaitTimesOut_NamesHolder(t *testing.T) {
+	forEachBackend(t, func(f *fixture, all []*program) {
+		f.addHolder("invoices", 1, "billing-7", "")
+		for _, p := range all {
+			p.awaitHeldBy("billing-7", "single", "invoices")
+			p.awaitHeldBy("billing-7", "multi", "free,invoices", "async=true")
+			p.awaitHeldBy("billing-7", "round", "invoices", "round=monday")
+		}
+		f.awaitQueueLength("invoices", 0)
+	})
+}
+
+// awaitHeldBy has a task wait for a lock for a second, and expects an error that names the owner. A client does not
+// wait for a slow sidecar to name it, so the test repeats the request until it is answered in time.
+func (p *program) awaitHeldBy(owner, task, lock string, options ...any) {
+	p.t.Helper()
+	attempts := 0
+	testcluster.Eventually(p.t, testenv.Timeout, p.name+": "+task+" to name the holder", func() error {
+		finished := p.count(task, "held") + p.count(task, "unavailable") + p.count(task, "error")
+		last, _ := p.find(task, "held")
+		if strings.Contains(last.arg, owner) {
+			return nil
+		}
+		if finished == attempts {
+			p.send("lock", append([]any{task, lock, 1, longTTL}, options...)...)
+			attempts++
+		}
+		return fmt.Errorf("after %d attempts, the error is %q", attempts, last.arg)
+	})
 }
 
 // addHolder acquires a lock until the test finishes, and returns the holder as a program reports it.

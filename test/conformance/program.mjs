@@ -77,7 +77,7 @@ const taskCommands = {
       else await client.withLock(names[0], { ...options, limit, shared }, () => {});
       emit(task, "nested", "acquired");
     } catch (error) {
-      emit(task, "nested", outcomeOf(error));
+      emit(task, "nested", outcomeOf(error).split(" ")[0]);
     }
   },
   child(task) {
@@ -113,7 +113,7 @@ const outcomes = [
 
 function outcomeOf(error) {
   const outcome = outcomes.find(([type]) => error instanceof type)?.[1] ?? "error";
-  return ["lost", "unavailable", "error"].includes(outcome) ? `${outcome} ${error.message}` : outcome;
+  return ["lost", "held", "unavailable", "error"].includes(outcome) ? `${outcome} ${error.message}` : outcome;
 }
 
 /** Returns the options for the client, and whether the task ignores a loss. */

@@ -57,7 +57,7 @@ tasks = {}
 
 def outcome_of(error):
     outcome = next((outcome for kind, outcome in OUTCOMES.items() if isinstance(error, kind)), "error")
-    return f"{outcome} {error!r}" if outcome in ("lost", "unavailable", "error") else outcome
+    return f"{outcome} {error!r}" if outcome in ("lost", "held", "unavailable", "error") else outcome
 
 
 def reason_of(grant):
@@ -223,7 +223,7 @@ class ThreadTask(Task):
             acquire(client, self.name, wait=None if wait == "-" else float(wait), **options).release()
             self.emit("nested", "acquired")
         except sidelock.SidelockError as error:
-            self.emit("nested", outcome_of(error))
+            self.emit("nested", outcome_of(error).split()[0])
 
     def do_child(self, grant):
         if child := os.fork():

@@ -19,6 +19,8 @@ final class Hold {
     static final String MAX_HOLD_EXCEEDED = "max_hold_exceeded";
     static final String CLIENT_CLOSED = "client_closed";
 
+    /** The longest wait that a sidecar accepts for one resource. A longer one is timed by tickWaiting. */
+    private static final long MAX_WAIT = 24 * 3600 * SECOND;
     /** The longest wait that a sidecar accepts for several locks. After that, the hold enters the queues again. */
     private static final long MAX_MULTI_LOCK_WAIT = 60 * SECOND;
     /** Extra time for a remote sidecar that responds to keepalives. Only its response tells slow from cut off. */
@@ -131,7 +133,7 @@ final class Hold {
         } else if (phase == Phase.WAITING && requests.latestOn(manager.active) == null) {
             long now = BootClock.now();
             var fields = newAcquireRequest(now);
-            if (waitDeadline - now <= MAX_MULTI_LOCK_WAIT) { // a longer wait is timed by tickWaiting
+            if (waitDeadline - now <= (resource.names().size() > 1 ? MAX_MULTI_LOCK_WAIT : MAX_WAIT)) {
                 fields.put("wait", LockOptions.format(Math.max(0, waitDeadline - now)));
             }
             leaseMayExist = true;
