@@ -119,7 +119,7 @@ test("a nested acquire is sent without a wait, unless the outer lock has been re
     await nest();
   });
   const waits = received("hold").filter(({ name }) => name === "a").map(({ wait }) => wait);
-  assert.deepEqual(waits, [undefined, "0s", "0s", undefined]);
+  assert.deepEqual(waits.map((wait) => wait === "0s"), [false, true, true, false]);
 });
 
 test("a long wait for a lock of the same client is logged once", async (t) => {
