@@ -47,6 +47,7 @@ func (s *fakeSidecar) pipeline(w http.ResponseWriter, r *http.Request) {
 		case "cancel":
 			if h := holds[c.RequestID]; h != nil {
 				h.detach(p, c.RequestID)
+				p.endWait(c.RequestID)
 			}
 			p.write(&api.PipelineCancelResponse{ID: c.ID, Status: http.StatusOK, Found: true})
 		case "release":
@@ -81,6 +82,16 @@ func (p *fakePipeline) hold(c *api.PipelineRequest) *fakeStream {
 		p.s.streams <- h
 	}
 	return h
+}
+
+// endWait responds to a canceled request that has not been granted, as a real sidecar does.
+func (p *fakePipeline) endWait(id uint64) {
+	p.mu.Lock()
+	_, granted := p.validUntil[id]
+	p.mu.Unlock()
+	if !granted {
+		p.write(&api.PipelineProblem{ID: id, Status: http.StatusLocked, Problem: api.Problem{Code: api.CodeWaitTimeout}})
+	}
 }
 
 // sendEvent sends a line of a hold stream in the pipeline's format.

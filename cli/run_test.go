@@ -347,7 +347,7 @@ func TestRun_WaitTimeout_Exits75(t *testing.T) {
 		wantExit := s.start(t, "run", "nightly", "--wait", "2s", "--", "true")
 		h := s.nextStream(t)
 		h.send(`{"event":"queued","position":1,"lease":%q}`, h.lease)
-		close(s.nextRelease(t).proceed)
+		<-h.closed
 		mustContain(t, wantExit(ExitLockHeld).stderr, "held by web-0", "; waited 2s")
 		if took := time.Since(start); took != 2*time.Second {
 			t.Errorf("waited %s, want 2s", took)
