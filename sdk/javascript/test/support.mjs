@@ -105,7 +105,7 @@ export async function startFakeSidecar(t, handlers = {}, options = {}) {
   });
   await once(server.listen(0, "127.0.0.1"), "listening");
   const address = `127.0.0.1:${server.address().port}`;
-  const { client, warnings } = newClient(t, { server: address, retryTimeout: "5s", ...options });
+  const { client, warnings } = newClient(t, { server: address, retryTimeout: "5s", closeTimeout: "0s", ...options });
   t.after(() => {
     server.close();
     server.closeAllConnections();

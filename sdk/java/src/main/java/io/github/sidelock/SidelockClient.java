@@ -206,6 +206,12 @@ public class SidelockClient implements AutoCloseable {
         manager.close(deadline - BootClock.now());
     }
 
+    /** For a test whose sidecar is about to stop, so that no thread keeps reconnecting to it. */
+    void closeAndStopRenewals() {
+        close();
+        manager.close(0);
+    }
+
     private void requireOpen() {
         if (closed) {
             throw new IllegalStateException("the client is closed");

@@ -163,7 +163,7 @@ public final class TestSidecar implements AutoCloseable {
     @Override
     public void close() {
         try (var input = supervisor.getOutputStream()) {
-            clients.forEach(SidelockClient::close);
+            clients.forEach(SidelockClient::closeAndStopRenewals);
         } catch (IOException e) {
             // The supervisor has already exited.
         }

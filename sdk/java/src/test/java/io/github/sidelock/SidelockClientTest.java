@@ -68,7 +68,7 @@ public class SidelockClientTest {
     public void disconnect() throws IOException {
         pool.shutdownNow();
         if (client != null) {
-            client.close();
+            client.closeAndStopRenewals();
             relay.close();
         }
     }
@@ -273,7 +273,7 @@ public class SidelockClientTest {
             .filter(thread -> thread.getName().equals("sidelock-writer"))
             .forEach(Thread::interrupt);
         hold.signal.ended.get();
-        manager.close(BootClock.FOREVER);
+        manager.close(0);
         client.lock(name).close();
         assertTrue("the lock was freed before its deadline", BootClock.now() >= hold.stopAt + hold.grace());
     }
