@@ -18,15 +18,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func TestRun_ProgramKilled_KillsCommand(t *testing.T) {
-	t.Parallel()
-	_, p, h := runNightly(t, shellArgs("echo ready; exec sleep 1000")...)
-	p.out.await(t, "ready")
-	p.signal(syscall.SIGKILL)
-	p.awaitCommandDead()
-	testenv.Eventually(t, "the connection to close", h.isClosed)
-}
-
 // asShellVar makes the test binary act as a shell that runs the program as a foreground job.
 const asShellVar = "CLI_TEST_AS_SHELL"
 

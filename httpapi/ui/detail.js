@@ -246,7 +246,7 @@ function stopInstructions({ owner, metadata }) {
   const proc = parseOwnerProcess(owner);
   if (metadata.command) {
     return [el('p', {}, `sidelock will terminate ${metadata.command}${proc ? ` on ${proc.host}` : ''} itself. `
-      + 'Do not kill sidelock, or the job will overlap with the next one.')];
+      + 'Do not kill sidelock, or the job may overlap with the next one.')];
   }
   if (!proc) return [el('p', {}, 'If it hangs, stop it.')];
   return [el('p', {}, `If it hangs, kill it and its child processes on ${proc.host}:`), copyableCommand(proc.command)];

@@ -33,6 +33,8 @@ const (
 var (
 	allClients      = only(run, elect, python, javaScript, java, curl)
 	pipelineClients = only(run, elect, python, javaScript, java)
+	libraries       = only(python, javaScript, java)
+	supervisors     = only(run, elect)
 	unixClients     = only(run, elect, python, javaScript)
 )
 

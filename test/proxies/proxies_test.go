@@ -61,7 +61,7 @@ var quickCases = []testCase{
 	{"mesh restarts", mesh, restartProxy, kept, allClients},
 	{"socat on Unix socket restarts", socatUnix, restartProxy, kept, unixClients},
 	{"firewall on loopback resets briefly", loopback, resetBriefly, kept, allClients},
-	{"holder on Unix socket crashes", unixSocket, killHolders, freedAtOnce, unixClients},
+	{"holder on Unix socket crashes", unixSocket, killHolders, freedAtOnce, only(python, javaScript)},
 }
 
 // longCases run only with -long.
@@ -100,12 +100,15 @@ var longCases = []testCase{
 	{"node shuts down and restarts", loopback, restartNode(syscall.SIGTERM), kept, allClients},
 	{"node is paused", loopback, pauseNode, keptWithShortTTL, allClients},
 	{"holder is paused", loopback, pauseHolders, keptWithShortTTL, pipelineClients},
-	{"holder starts a child", loopback, startChildren, kept, only(python, javaScript, java)},
+	{"holder starts a child", loopback, startChildren, kept, libraries},
 
 	// The holder crashes.
-	{"holder on loopback crashes", loopback, killIdleHolders, freedAtOnce, pipelineClients},
-	{"holder on IPv6 loopback crashes", loopbackIPv6, killIdleHolders, freedAtOnce, pipelineClients},
-	{"holder crashes after node restart", loopback, restartNodeAndKillHolders, freedAtOnce, pipelineClients},
+	{"holder on loopback crashes", loopback, killIdleHolders, freedAtOnce, libraries},
+	{"holder on IPv6 loopback crashes", loopbackIPv6, killIdleHolders, freedAtOnce, libraries},
+	{"holder crashes after node restart", loopback, restartNodeAndKillHolders, freedAtOnce, libraries},
+	{"supervisor on Unix socket crashes", unixSocket, killHolders, expires, supervisors},
+	{"supervisor on loopback crashes", loopback, killIdleHolders, expires, supervisors},
+	{"supervisor crashes after node restart", loopback, restartNodeAndKillHolders, expires, supervisors},
 	{"remote holder crashes", remote, killHolders, expires, allClients},
 	{"holder behind DNAT crashes", dnat, killHolders, expires, allClients},
 	{"holder behind haproxy crashes", localHAProxy, killHolders, expires, allClients},

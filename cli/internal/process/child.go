@@ -16,6 +16,7 @@ import (
 	"runtime"
 	"slices"
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"syscall"
 )
@@ -58,11 +59,22 @@ func (c Command) asShellScript() (shell Command, ok bool) {
 	return Command{"/bin/sh", append([]string{"sh", c.Path}, c.Args[1:]...)}, bytes.IndexByte(head[:n], 0) < 0
 }
 
+// GroupObserver is told for how long a process group ID belongs to a command. Each method is called at most once, and
+// never concurrently.
+type GroupObserver interface {
+	// GroupCreated is called as soon as the command has started.
+	GroupCreated(pgid int)
+	// GroupExited is called when [Child.AllExited] finds the group empty. The system may then reuse its ID.
+	GroupExited()
+}
+
 // Child is a running command. It leads its own process group on systems that have them. It must be signaled
 // from only one goroutine.
 type Child struct {
 	cmd  *exec.Cmd
 	PGID int // process group ID, equal to the command's PID
+	// reportGroupExit calls [GroupObserver.GroupExited], unless it has done so already.
+	reportGroupExit func()
 	// preexisting holds the start times, by PID, of processes that must not be mistaken for the command's.
 	preexisting map[int]string
 	// Exited receives one value when the command itself exits. Its descendants may still be running.
@@ -82,11 +94,11 @@ func (ch *Child) CurrentStop() uint64 { return ch.currentStop.Load() }
 
 // Start starts the command. A script without a shebang line runs under /bin/sh, as it would with flock(1) or in
 // a shell. The error is that of [exec.Cmd.Start].
-func Start(p Command, env []string, stdio Stdio) (*Child, error) {
-	ch, err := startProcess(p.withSystemdPIDs(env), env, stdio)
+func Start(p Command, env []string, stdio Stdio, observer GroupObserver) (*Child, error) {
+	ch, err := startProcess(p.withSystemdPIDs(env), env, stdio, observer)
 	if errors.Is(err, syscall.ENOEXEC) {
 		if shell, ok := p.asShellScript(); ok {
-			ch, err = startProcess(shell, env, stdio)
+			ch, err = startProcess(shell, env, stdio, observer)
 		}
 	}
 	return ch, err
@@ -114,8 +126,9 @@ func (c Command) withSystemdPIDs(env []string) Command {
 
 // startProcess starts p, along with a goroutine that waits for it and sends its exit status on the Exited
 // channel.
-func startProcess(p Command, env []string, stdio Stdio) (*Child, error) {
+func startProcess(p Command, env []string, stdio Stdio, observer GroupObserver) (*Child, error) {
 	ch := &Child{Exited: make(chan ExitStatus, 1), Stopped: make(chan syscall.Signal, 1)}
+	ch.reportGroupExit = sync.OnceFunc(observer.GroupExited)
 	ch.initProcessTracking()
 	ch.cmd = &exec.Cmd{
 		Path:        p.Path,
@@ -137,6 +150,7 @@ func startProcess(p Command, env []string, stdio Stdio) (*Child, error) {
 		err := ch.cmd.Start()
 		if err == nil {
 			ch.PGID = ch.cmd.Process.Pid
+			observer.GroupCreated(ch.PGID)
 		}
 		started <- err
 		if err == nil {

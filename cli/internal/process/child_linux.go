@@ -93,7 +93,7 @@ func (ch *Child) groupHasPreexisting(pgid int, procs map[int]procInfo) bool {
 // behind. It must be called only after the command has exited, when ch.wait is no longer running.
 func (ch *Child) escapedProcessesExited() bool {
 	if !hasChildren() {
-		return true // the usual case
+		return true
 	}
 	for range 2 { // scan twice, as in GroupHasOnlyZombies
 		if len(ch.pidsOutsideGroup()) > 0 {

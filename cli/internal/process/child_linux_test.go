@@ -5,9 +5,11 @@ import (
 	"slices"
 	"syscall"
 	"testing"
+
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
-// If the command is another `sidelock run`, its death releases a lock, so its own command must have stopped by then.
+// If the command is a client whose death releases a lock, its child processes must have stopped by then.
 func TestKill_StopsProcessesBeforeKillingAny(t *testing.T) {
 	t.Parallel()
 	var sent []syscall.Signal
@@ -52,5 +54,28 @@ func TestGroupIsAlive_AfterStoppingGroup_ResumesItAgain(t *testing.T) {
 	ch.GroupIsAlive()
 	if sent[0] != syscall.SIGCONT {
 		t.Errorf("sent %v, want SIGCONT first", sent)
+	}
+}
+
+type groupLog []string
+
+func (l *groupLog) GroupCreated(int) { *l = append(*l, "created") }
+func (l *groupLog) GroupExited()     { *l = append(*l, "exited") }
+
+func TestAllExited_ReportsGroupOnceItIsEmpty(t *testing.T) {
+	var log groupLog
+	ch, err := Start(Command{"/bin/sh", []string{"sh", "-c", "sleep 1000 &"}}, nil, Stdio{}, &log)
+	if err != nil {
+		t.Fatal(err)
+	}
+	<-ch.Exited
+	if ch.AllExited() || !slices.Equal(log, groupLog{"created"}) {
+		t.Errorf("the group still has a process, but counts as empty: %v", log)
+	}
+	ch.Kill()
+	testenv.Eventually(t, "the group to exit", ch.AllExited)
+	ch.AllExited()
+	if want := (groupLog{"created", "exited"}); !slices.Equal(log, want) {
+		t.Errorf("reported %v, want %v", log, want)
 	}
 }

@@ -30,7 +30,7 @@ func GroupHasOnlyZombies(int) bool { return false }
 // descendants can then be signaled together. The terminal does not send Ctrl-C to that process group, so the
 // child receives it only once, when this process forwards it.
 //
-// Unlike on Linux, the child keeps running if this process is killed.
+// Unlike on Linux, the kernel does not kill the child if this process is killed.
 func NewGroupAttr() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }
 
 func interruptGroup(pgid int) {

@@ -22,8 +22,8 @@ func (ch *Child) initProcessTracking() {
 	ch.preexisting = listPreexisting()
 }
 
-// NewSessionAttr returns the attributes that start the --on-lost hook in its own session. That keeps the hook and its
-// descendants from being terminated along with the command's, by this supervisor or an enclosing one.
+// NewSessionAttr returns the attributes that start the standby or the --on-lost hook in its own session. That keeps them
+// from being terminated along with the command's processes, by this supervisor or an enclosing one.
 func NewSessionAttr() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setsid: true} }
 
 // wait waits for the command to exit and returns its status. Each time a signal suspends the command in the
@@ -136,8 +136,8 @@ func (ch *Child) Terminate() {
 	}
 }
 
-// Kill sends SIGKILL to all processes of the command. It stops them first, because one may be a nested `sidelock run`,
-// whose death releases the lock under which others work.
+// Kill sends SIGKILL to all processes of the command. It stops them first, because one may be a client whose death
+// releases the lock under which others work.
 func (ch *Child) Kill() {
 	ch.stop(ch.pidsOutsideGroup)
 	ch.signalAll(syscall.SIGKILL)
@@ -152,6 +152,7 @@ func (ch *Child) AllExited() bool {
 	if !errors.Is(ch.SendSignal(-ch.PGID, 0), syscall.ESRCH) && !ch.finishGroup(ch.PGID) {
 		return false
 	}
+	ch.reportGroupExit()
 	return ch.escapedProcessesExited()
 }
 
