@@ -494,8 +494,14 @@ func TestInject_Container_MatchesManifests(t *testing.T) {
 	}
 }
 
+// exampleWithoutBudget returns the example chart with the defaults of sidecar mode.
+func exampleWithoutBudget(t *testing.T) chart {
+	t.Helper()
+	return copyChart(t, "example").edit("values.yaml", "podDisruptionBudget: {enabled: true}", "")
+}
+
 func TestInject_VotingSidecars_LeaveApplicationUnchanged(t *testing.T) {
-	m := copyChart(t, "example").render("sidelock: {dedicatedVoters: false}")
+	m := exampleWithoutBudget(t).render("sidelock: {dedicatedVoters: false}")
 	spec := m.deployments[0].Spec
 	pod := spec.Template.Spec
 	checkJSON(t, "[{},0]", spec.Strategy, spec.MinReadySeconds)
@@ -504,7 +510,7 @@ func TestInject_VotingSidecars_LeaveApplicationUnchanged(t *testing.T) {
 }
 
 func TestChart_SidecarDefaults_RunVotersWithOwnBudgetAndSpreading(t *testing.T) {
-	m := copyChart(t, "example").render("")
+	m := exampleWithoutBudget(t).render("")
 	if len(m.statefulSets) != 1 {
 		t.Fatalf("got %d StatefulSets, want one for the voters", len(m.statefulSets))
 	}
