@@ -173,7 +173,10 @@ func TestError_MessageIncludesDetails(t *testing.T) {
 		{errorFromProblem("acquire lock nightly", api.Problem{
 			Status: 423, Code: "lock_held", Title: "Lock is held", Detail: "give wait=30s",
 			Holders: []api.Holder{{Owner: "web-1", HeldFor: 8000}, {}, {}},
-		}), "sidelock: acquire lock nightly: Lock is held (lock_held): by web-1 for 8s, and 2 more"},
+		}), "sidelock: acquire lock nightly: Lock is held (lock_held): held by web-1 for 8s, and 2 more"},
+		{errorFromProblem("x", api.Problem{
+			Status: 423, Code: "wait_timeout", Title: "wait timeout", Holders: []api.Holder{{Owner: "web-1", HeldFor: 8000}},
+		}), "sidelock: x: wait timeout (wait_timeout): held by web-1 for 8s"},
 		{errorFromProblem("renew lock nightly", api.Problem{
 			Status: 410, Code: "lease_ended", Title: "Lease has ended", Detail: "d",
 			Reason: reasonForceReleased, EndedAgo: new(api.Milliseconds(3000)), Message: "stuck",

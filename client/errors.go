@@ -106,7 +106,7 @@ func (e *Error) Error() string {
 	}
 	switch {
 	case len(e.Holders) > 0:
-		fmt.Fprintf(&b, ": by %s for %s", e.Holders[0].Owner, e.Holders[0].HeldFor)
+		fmt.Fprintf(&b, ": held by %s for %s", e.Holders[0].Owner, e.Holders[0].HeldFor)
 		if len(e.Holders) > 1 {
 			fmt.Fprintf(&b, ", and %d more", len(e.Holders)-1)
 		}
