@@ -59,12 +59,12 @@ func (c Command) asShellScript() (shell Command, ok bool) {
 	return Command{"/bin/sh", append([]string{"sh", c.Path}, c.Args[1:]...)}, bytes.IndexByte(head[:n], 0) < 0
 }
 
-// GroupObserver is told for how long a process group ID belongs to a command. Each method is called at most once, and
+// GroupObserver is told for how long a process group ID belongs to a command. The methods are called alternately, and
 // never concurrently.
 type GroupObserver interface {
-	// GroupCreated is called as soon as the command has started.
+	// GroupCreated is called before the command runs. As PID 1 or without Linux's /proc, it is called just afterward.
 	GroupCreated(pgid int)
-	// GroupExited is called when [Child.AllExited] finds the group empty. The system may then reuse its ID.
+	// GroupExited is called when the exec fails or [Child.AllExited] finds the group empty. Its ID may then be reused.
 	GroupExited()
 }
 
@@ -130,16 +130,19 @@ func startProcess(p Command, env []string, stdio Stdio, observer GroupObserver) 
 	ch := &Child{Exited: make(chan ExitStatus, 1), Stopped: make(chan syscall.Signal, 1)}
 	ch.reportGroupExit = sync.OnceFunc(observer.GroupExited)
 	ch.initProcessTracking()
-	ch.cmd = &exec.Cmd{
-		Path:        p.Path,
-		Args:        p.Args,
-		Env:         env,
-		Stdout:      stdio.Out,
-		Stderr:      stdio.Err,
-		SysProcAttr: NewGroupAttr(),
-	}
-	if stdio.In != nil {
-		ch.cmd.Stdin = stdio.In
+	newCmd := func() *exec.Cmd {
+		cmd := &exec.Cmd{
+			Path:        p.Path,
+			Args:        p.Args,
+			Env:         env,
+			Stdout:      stdio.Out,
+			Stderr:      stdio.Err,
+			SysProcAttr: NewGroupAttr(),
+		}
+		if stdio.In != nil {
+			cmd.Stdin = stdio.In
+		}
+		return cmd
 	}
 	started := make(chan error)
 	go func() {
@@ -147,10 +150,9 @@ func startProcess(p Command, env []string, stdio Stdio, observer GroupObserver) 
 		// runs.
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
-		err := ch.cmd.Start()
+		cmd, err := launch(newCmd, observer)
 		if err == nil {
-			ch.PGID = ch.cmd.Process.Pid
-			observer.GroupCreated(ch.PGID)
+			ch.cmd, ch.PGID = cmd, cmd.Process.Pid
 		}
 		started <- err
 		if err == nil {
@@ -161,6 +163,16 @@ func startProcess(p Command, env []string, stdio Stdio, observer GroupObserver) 
 		return nil, err
 	}
 	return ch, nil
+}
+
+// launchDirectly starts the command that newCmd returns, and then reports its process group.
+func launchDirectly(newCmd func() *exec.Cmd, observer GroupObserver) (*exec.Cmd, error) {
+	cmd := newCmd()
+	if err := cmd.Start(); err != nil {
+		return nil, err
+	}
+	observer.GroupCreated(cmd.Process.Pid)
+	return cmd, nil
 }
 
 // ExitStatus describes how a command exited.

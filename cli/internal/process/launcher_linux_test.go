@@ -1,0 +1,47 @@
+package process
+
+import (
+	"errors"
+	"os"
+	"os/exec"
+	"slices"
+	"syscall"
+	"testing"
+)
+
+type onGroupCreated func(pgid int)
+
+func (f onGroupCreated) GroupCreated(pgid int) { f(pgid) }
+func (onGroupCreated) GroupExited()            {}
+
+func TestStart_ReportsGroupBeforeExec(t *testing.T) {
+	path := t.TempDir() + "/sh"
+	createCommand := onGroupCreated(func(int) { _ = os.Symlink("/bin/sh", path) })
+	ch, err := Start(Command{path, []string{"sh", "-c", "exit 7"}}, nil, Stdio{}, createCommand)
+	if err != nil {
+		t.Fatalf("the exec came before the report: %v", err)
+	}
+	if status := <-ch.Exited; status.Code != 7 {
+		t.Errorf("the command %s, want code 7", status.Describe())
+	}
+}
+
+func TestStart_ExecFails_ReportsGroupExit(t *testing.T) {
+	var log groupLog
+	_, err := Start(Command{t.TempDir() + "/missing", []string{"missing"}}, nil, Stdio{}, &log)
+	if want := (groupLog{"created", "exited"}); !errors.Is(err, syscall.ENOENT) || !slices.Equal(log, want) {
+		t.Errorf("got %v and %v, want ENOENT and %v", err, log, want)
+	}
+}
+
+func TestLauncher_SupervisorDies_DoesNotRunCommand(t *testing.T) {
+	cmd := exec.Command("/bin/sh", "-c", "exit 7")
+	socket, err := startLauncher(cmd)
+	if err != nil {
+		t.Fatal(err)
+	}
+	socket.Close()
+	if err := cmd.Wait(); cmd.ProcessState.ExitCode() != exitUnknown {
+		t.Errorf("got %v, want exit code %d", err, exitUnknown)
+	}
+}
