@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"strconv"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -19,6 +20,9 @@ import (
 
 // launcherName is argv[0] of a launcher. The socket's descriptor, the command's path and its arguments follow.
 const launcherName = "sidelock-launcher"
+
+// launcherPollInterval is how often the supervisor checks whether a slow launcher has been stopped.
+const launcherPollInterval = 50 * time.Millisecond
 
 // init runs on the main thread, which is the only one whose exec keeps the parent-death signal.
 func init() {
@@ -33,6 +37,11 @@ func init() {
 
 // runLauncher returns only if the command has not run.
 func runLauncher(fd int, c Command) {
+	// If this program has file capabilities, its exec has cleared the parent-death signal, and the parent may be gone.
+	_ = unix.Prctl(unix.PR_SET_PDEATHSIG, uintptr(unix.SIGKILL), 0, 0, 0)
+	if peer, err := unix.GetsockoptUcred(fd, unix.SOL_SOCKET, unix.SO_PEERCRED); err != nil || int(peer.Pid) != os.Getppid() {
+		return
+	}
 	syscall.CloseOnExec(fd)
 	socket := os.NewFile(uintptr(fd), "supervisor")
 	if _, err := socket.Read(make([]byte, 1)); err != nil {
@@ -59,6 +68,7 @@ func launch(newCmd func() *exec.Cmd, observer GroupObserver) (*exec.Cmd, error) 
 	observer.GroupCreated(cmd.Process.Pid)
 	// These calls fail only if the launcher has died, in which case its exit status stands for the command's.
 	_, _ = socket.Write([]byte{0})
+	awaitExec(cmd.Process, socket)
 	reply, _ := io.ReadAll(socket)
 	if len(reply) == 0 {
 		return cmd, nil
@@ -67,6 +77,23 @@ func launch(newCmd func() *exec.Cmd, observer GroupObserver) (*exec.Cmd, error) 
 	_ = cmd.Wait()
 	errno, _ := strconv.Atoi(string(reply)) // the launcher writes a valid number
 	return nil, &os.PathError{Op: "fork/exec", Path: path, Err: syscall.Errno(errno)}
+}
+
+// awaitExec waits until the launcher has replied or closed its socket. It resumes a stopped launcher, which would
+// otherwise block the supervisor, and could start the command long after the lock was lost.
+func awaitExec(launcher *os.Process, socket *os.File) {
+	for !isReadable(socket, launcherPollInterval) {
+		var stop unix.Siginfo
+		_ = unix.Waitid(unix.P_PID, launcher.Pid, &stop, unix.WSTOPPED|unix.WNOHANG|unix.WNOWAIT, nil)
+		if stop.Signo != 0 && !isReadable(socket, 0) { // otherwise it is already the command that has stopped
+			_ = launcher.Signal(syscall.SIGCONT)
+		}
+	}
+}
+
+func isReadable(f *os.File, timeout time.Duration) bool {
+	n, _ := unix.Poll([]unix.PollFd{{Fd: int32(f.Fd()), Events: unix.POLLIN}}, int(timeout.Milliseconds()))
+	return n > 0
 }
 
 // canReexec reports whether /proc/self/exe is this program. Under `ld.so PROGRAM` it is the loader, whose own arguments

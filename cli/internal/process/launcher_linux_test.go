@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 )
@@ -42,6 +43,25 @@ func TestLauncher_SupervisorDies_DoesNotRunCommand(t *testing.T) {
 	}
 	socket.Close()
 	if err := cmd.Wait(); cmd.ProcessState.ExitCode() != exitUnknown {
+		t.Errorf("got %v, want exit code %d", err, exitUnknown)
+	}
+}
+
+func TestStart_LauncherStopped_StillStartsCommand(t *testing.T) {
+	stop := onGroupCreated(func(pgid int) { _ = syscall.Kill(pgid, syscall.SIGSTOP) })
+	ch, err := Start(Command{"/bin/sh", []string{"sh", "-c", "exit 7"}}, nil, Stdio{}, stop)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if status := <-ch.Exited; status.Code != 7 {
+		t.Errorf("the command %s, want code 7", status.Describe())
+	}
+}
+
+func TestLauncher_NoSocketToParent_DoesNotRunCommand(t *testing.T) {
+	cmd := exec.Command("/proc/self/exe", "0", "/bin/sh", "sh", "-c", "exit 7")
+	cmd.Args[0], cmd.Stdin = launcherName, strings.NewReader("x")
+	if err := cmd.Run(); cmd.ProcessState.ExitCode() != exitUnknown {
 		t.Errorf("got %v, want exit code %d", err, exitUnknown)
 	}
 }
