@@ -44,7 +44,7 @@ func (c *Client) enclosingGrant(ctx context.Context, kind Kind, names []string) 
 }
 
 // isBoundedSemaphoreWait reports whether an acquire waits for a semaphore until a deadline. That never counts as nested,
-// because another holder can free a slot, and the wait ends even if none does.
+// because another holder can free a slot, and the wait times out if none does.
 func isBoundedSemaphoreWait(ctx context.Context, form url.Values) bool {
 	_, bounded := ctx.Deadline()
 	limit, _ := strconv.Atoi(form.Get("limit"))

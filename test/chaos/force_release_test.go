@@ -114,7 +114,7 @@ func TestForceRelease_NotifiesHolderAndAwaitsDeadline(t *testing.T) {
 	})
 }
 
-// TestForceRelease_ReleasedOrImmediate_FreesEarly checks that the resource is freed at once if the former holder
+// TestForceRelease_ReleasedOrImmediate_FreesEarly checks that the resource is freed immediately if the former holder
 // releases or the administrator passes immediate=true.
 func TestForceRelease_ReleasedOrImmediate_FreesEarly(t *testing.T) {
 	parallel(t)

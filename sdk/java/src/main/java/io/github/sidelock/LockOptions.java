@@ -85,7 +85,7 @@ public final class LockOptions {
         return priority != 0;
     }
 
-    /** Such a wait never counts as nested: another holder can free a slot, and the wait ends even if none does. */
+    /** Such a wait never counts as nested: another holder can free a slot, and it times out if none does. */
     boolean isBoundedSemaphoreWait() {
         return limit > 1 && maxWaitNanos(BootClock.FOREVER) < BootClock.FOREVER;
     }
