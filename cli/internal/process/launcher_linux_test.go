@@ -8,6 +8,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 type onGroupCreated func(pgid int)
@@ -63,5 +65,24 @@ func TestLauncher_NoSocketToParent_DoesNotRunCommand(t *testing.T) {
 	cmd.Args[0], cmd.Stdin = launcherName, strings.NewReader("x")
 	if err := cmd.Run(); cmd.ProcessState.ExitCode() != exitUnknown {
 		t.Errorf("got %v, want exit code %d", err, exitUnknown)
+	}
+}
+
+func TestStart_WithoutProc_NeverRunsCommandBeforeReport(t *testing.T) {
+	withoutProc := func(script string) (string, error) {
+		out, err := exec.Command("unshare", "--map-root-user", "--mount", "bash", "-c", "mount -t tmpfs none /proc && "+script,
+			"bash", os.Args[0], "-test.v", "-test.run=^TestStart_ReportsGroupBeforeExec$").CombinedOutput()
+		return string(out), err
+	}
+	if out, err := withoutProc("true"); err != nil {
+		testenv.Unavailable(t, "cannot hide /proc with unshare: %v %s", err, out)
+	}
+	for script, want := range map[string]string{
+		`exec "$@"`:             "--- PASS",
+		`exec -a /deleted "$@"`: "failed to execute itself",
+	} {
+		if out, _ := withoutProc(script); !strings.Contains(out, want) {
+			t.Errorf("%s: want %q in:\n%s", script, want, out)
+		}
 	}
 }

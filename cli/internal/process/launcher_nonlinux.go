@@ -1,10 +1,10 @@
-//go:build !linux
+//go:build unix && !linux
 
 package process
 
-import "os/exec"
+import "os"
 
-// launch uses no launcher, because the path of this program may by now lead to another one.
-func launch(newCmd func() *exec.Cmd, observer GroupObserver) (*exec.Cmd, error) {
-	return launchDirectly(newCmd, observer)
-}
+func executable() (string, error) { return os.Executable() }
+
+// attachToSupervisor has nothing to do, because only Linux has a parent-death signal.
+func attachToSupervisor(int) bool { return true }
