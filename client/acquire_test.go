@@ -288,6 +288,43 @@ func TestLock_TimeoutInQueue_ReturnsErrHeld(t *testing.T) {
 	})
 }
 
+func TestLock_TimeoutInUnaryMode_NamesHolder(t *testing.T) {
+	for _, tc := range []struct {
+		names []string
+		path  string
+		limit time.Duration
+	}{
+		{[]string{"nightly"}, "/v1/locks/nightly", 24 * time.Hour},
+		{[]string{"a", "b"}, "/v1/locks", time.Minute},
+	} {
+		runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+			s.RejectPipelines.Store(true)
+			ctx, cancel := context.WithTimeout(background, 75*time.Second)
+			defer cancel()
+			a := startAcquire(func(context.Context) (*Lock, error) {
+				return s.newClient().LockAll(ctx, tc.names, LeaseOptions{})
+			})
+			deadline, _ := ctx.Deadline()
+			var req *fakesidecar.Request
+			for req == nil || time.Until(deadline) > firstAcquireResponseTimeout { // the client retries after that timeout
+				req = s.Expect("POST " + tc.path)
+				want := min(tc.limit, time.Until(deadline).Round(time.Millisecond))
+				if got := req.Form.Get("wait"); got != want.String() {
+					t.Errorf("%s: wait = %q, want %v", tc.path, got, want)
+				}
+			}
+			<-ctx.Done()
+			synctest.Wait()
+			req.Reject(423, "wait_timeout", `"holders":[{"owner":"billing-7"}]`)
+			if _, err := a.result(t); !errors.Is(err, ErrHeld) || !errors.Is(err, context.DeadlineExceeded) ||
+				!strings.Contains(err.Error(), "held by billing-7") {
+				t.Errorf("%s: got %v, want a timeout that names the holder", tc.path, err)
+			}
+			s.ExpectNoRequest() // the response has confirmed that there is nothing to release
+		})
+	}
+}
+
 func TestLock_CanceledWithSidecarDown_ReturnsErrUnavailable(t *testing.T) {
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		s.Down.Store(true)
