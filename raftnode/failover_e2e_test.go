@@ -261,7 +261,7 @@ func TestDiscovery_MembersKnowOnlyProxy_FindEachOther(t *testing.T) {
 	}
 }
 
-// Nodes with slow disks and default settings start together. Each vote takes two syncs.
+// Nodes with slow disks and default settings start together. Each vote takes three syncs.
 func TestElection_SlowDisks_LeaderWithinTenSeconds(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
 		tc.restartWithDisks(func(i int) *simDisk {
