@@ -37,10 +37,17 @@ func OpenNodeLog(cfg *config.Serve, w io.Writer, flushTimeout time.Duration) (lo
 			"check the program or file that receives this node's standard error")
 	}
 	handler := newHandler(lines, cfg.LogLevel, cfg.LogFormat)
+	handler.flushOutput = lines.Flush
 	log = slog.New(handler)
-	return log, func() {
-		handler.limiter.Flush()
-		lines.Flush()
+	return log, func() { Flush(log) }
+}
+
+// Flush waits for the pending lines of a logger from [OpenNodeLog], for at most its flushTimeout. It does nothing for
+// other loggers. It is safe for concurrent use.
+func Flush(log *slog.Logger) {
+	if h, ok := log.Handler().(rateLimitedLogHandler); ok && h.flushOutput != nil {
+		h.limiter.Flush()
+		h.flushOutput()
 	}
 }
 
@@ -84,6 +91,7 @@ const (
 type rateLimitedLogHandler struct {
 	slog.Handler
 	limiter        *loglimit.Limiter
+	flushOutput    func() // nil if the output is synchronous
 	callerIdentity string // from the attributes given to With; see callerIdentityFromAttrs
 }
 
@@ -139,9 +147,12 @@ func callerIdentityFromAttrs(attrs ...slog.Attr) (text string) {
 var digitsPattern = regexp.MustCompile("[0-9]+")
 
 func (h rateLimitedLogHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return rateLimitedLogHandler{h.Handler.WithAttrs(attrs), h.limiter, h.callerIdentity + callerIdentityFromAttrs(attrs...)}
+	h.Handler = h.Handler.WithAttrs(attrs)
+	h.callerIdentity += callerIdentityFromAttrs(attrs...)
+	return h
 }
 
 func (h rateLimitedLogHandler) WithGroup(name string) slog.Handler {
-	return rateLimitedLogHandler{h.Handler.WithGroup(name), h.limiter, h.callerIdentity}
+	h.Handler = h.Handler.WithGroup(name)
+	return h
 }
