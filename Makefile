@@ -64,7 +64,7 @@ e2e-rest:
 # The race detector slows tests down several times. In raftnode and wal, it runs only the randomized tests that
 # exercise the whole package. The cron simulation has no goroutines.
 race: ## run the concurrent packages under the race detector
-	$(RACE_TEST) -skip TestCronSimulation ./cli ./cli/internal/process ./cli/internal/supervisor ./httpapi ./httpapi/clientconn ./server ./server/logging ./internal/budget ./internal/reload
+	$(RACE_TEST) -skip TestCronSimulation ./cli ./cli/internal/process ./cli/internal/supervisor ./httpapi ./httpapi/clientconn ./server ./server/logging ./internal/budget ./internal/rafttransport ./internal/reload
 	$(RACE_TEST) -tags=e2e,nomsgpack $(RACE_E2E_PACKAGES)
 	$(RACE_TEST) -tags=e2e,nomsgpack -run '$(RACE_E2E_TESTS)' ./raftnode ./internal/store/wal
 

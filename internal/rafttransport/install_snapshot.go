@@ -105,11 +105,14 @@ func (in *rpcInbox) logContainsSnapshot(req *raft.InstallSnapshotRequest) (*raft
 }
 
 // callRaft passes a request to Raft's main thread and waits for the response.
-func (in *rpcInbox) callRaft(rpc raft.RPC) raft.RPCResponse {
+func (in *rpcInbox) callRaft(rpc raft.RPC) raft.RPCResponse { return in.callVia(in.raftConsumer, rpc) }
+
+// callVia sends a request to consumer, and waits until it has a response or the transport is closed.
+func (in *rpcInbox) callVia(consumer chan<- raft.RPC, rpc raft.RPC) raft.RPCResponse {
 	respCh := make(chan raft.RPCResponse, 1)
 	rpc.RespChan = respCh
 	select {
-	case in.raftConsumer <- rpc:
+	case consumer <- rpc:
 	case <-in.ctx.Done():
 		return raft.RPCResponse{Error: raft.ErrTransportShutdown}
 	}

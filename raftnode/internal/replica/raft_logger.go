@@ -3,11 +3,9 @@ package replica
 import (
 	"context"
 	"log/slog"
-	"slices"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
-	"github.com/hashicorp/raft"
 
 	"github.com/sidelock/sidelock/internal/loglimit"
 )
@@ -37,10 +35,7 @@ var unreachablePeerMessages = map[string]bool{"failed to heartbeat to": true, "f
 
 func (l *raftLogger) Accept(_ string, level hclog.Level, msg string, args ...any) {
 	to, ok := raftLevels[level]
-	switch {
-	case slices.Contains(args, any(raft.ErrTransportShutdown)): // this node is shutting down
-		to = slog.LevelDebug
-	case unreachablePeerMessages[msg]:
+	if unreachablePeerMessages[msg] {
 		to = slog.LevelInfo
 	}
 	if !ok {
