@@ -21,9 +21,10 @@ const root = "../.."
 
 // mutant is a deliberate bug. It replaces the only occurrence of Old in File with New.
 type mutant struct {
-	// Exactly one of these two fields says what the mutant guards.
+	// Exactly one of these three fields says what the mutant guards.
 	Guarantee  int    // a number in docs/concepts/guarantees.md
 	Workaround string // a heading in docs/internals/raft-workarounds.md
+	Design     string // a heading in docs/internals/design.md
 
 	Name    string // describes the bug
 	File    string // relative to the module root
@@ -55,21 +56,25 @@ func TestMutants(t *testing.T) {
 
 // subtestName starts with what the mutant guards, so that -run can select by it.
 func (m *mutant) subtestName() string {
-	guard := strings.ToLower(m.Workaround)
+	guard := strings.ToLower(m.Workaround + m.Design)
 	if m.Guarantee != 0 {
 		guard = fmt.Sprintf("guarantee %02d", m.Guarantee)
 	}
 	return strings.ReplaceAll(guard+"/"+m.Name, " ", "-")
 }
 
-// checkGuard stops the test unless the mutant names a documented guarantee or workaround.
+// checkGuard stops the test unless what the mutant guards is documented.
 func (m *mutant) checkGuard(t *testing.T) {
-	if (m.Guarantee == 0) == (m.Workaround == "") {
-		t.Fatal("invalid mutant: it must name either a guarantee or a workaround")
-	}
-	page, heading := "docs/internals/raft-workarounds.md", "### "+m.Workaround+"\n"
-	if m.Guarantee != 0 {
+	var page, heading string
+	switch {
+	case m.Guarantee != 0:
 		page, heading = "docs/concepts/guarantees.md", fmt.Sprintf("### %d. ", m.Guarantee)
+	case m.Workaround != "":
+		page, heading = "docs/internals/raft-workarounds.md", "### "+m.Workaround+"\n"
+	case m.Design != "":
+		page, heading = "docs/internals/design.md", "### "+m.Design+"\n"
+	default:
+		t.Fatal("invalid mutant: it must name what it guards")
 	}
 	if !strings.Contains(readFile(t, page), heading) {
 		t.Fatalf("invalid mutant: %s has no heading %q", page, heading)
