@@ -12,8 +12,7 @@
 // disk therefore returns as a new member, and cannot vote under an ID whose log it no longer has. For the same
 // reason, Open rejects a directory in which any part is missing, corrupt, older than the other parts, or from
 // another node. The error says how to fix the problem; Open itself never attempts a repair. See "Wiped node" in
-// docs/internals/design.md. This package refers to the workarounds of docs/internals/raft-workarounds.md by
-// name.
+// docs/internals/design.md. This package refers to the workarounds of docs/internals/raft-workarounds.md by name.
 //
 // A later release can add fields to the JSON files and to the record in raft.db without preventing a downgrade:
 //   - An earlier release ignores unknown fields and drops them when it rewrites the file, so a new field must be
