@@ -80,7 +80,7 @@ func (g *LockGroup) heldLocks() []*Lock {
 	return slices.DeleteFunc(slices.Clone(g.locks), isReleased)
 }
 
-func isReleased(l *Lock) bool { return l.releaseParams.Load() != nil }
+func isReleased(l *Lock) bool { return l.releaseOptions.Load() != nil }
 
 // Context returns the context for work that depends on all of the group's locks. It is canceled when the context passed
 // to [Client.NewLockGroup] is done, when Release is called (cause [ErrReleased]), or when any of the locks is lost

@@ -4,9 +4,7 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
-	"net/url"
 	"slices"
-	"strconv"
 	"time"
 )
 
@@ -45,9 +43,8 @@ func (c *Client) enclosingGrant(ctx context.Context, kind Kind, names []string) 
 
 // isBoundedSemaphoreWait reports whether an acquire waits for a semaphore until a deadline. That never counts as nested,
 // because another holder can free a slot, and the wait times out if none does.
-func isBoundedSemaphoreWait(ctx context.Context, form url.Values) bool {
+func isBoundedSemaphoreWait(ctx context.Context, limit int) bool {
 	_, bounded := ctx.Deadline()
-	limit, _ := strconv.Atoi(form.Get("limit"))
 	return bounded && limit > 1
 }
 

@@ -38,7 +38,8 @@ type Backup struct {
 // returned by [Admin.Local]. If the API key cannot read all names, the result has KeyPrefixes set.
 func (a *Admin) Backup(ctx context.Context, prefix string) (*Backup, error) {
 	var b *Backup
-	for query := buildParams("prefix", prefix, "page_size", "200"); ; {
+	query := buildParams("prefix", prefix, "page_size", "200")
+	for after := ""; ; {
 		page, err := get[api.BackupPage](ctx, a, "/v1/backup", query)
 		switch {
 		case err != nil:
@@ -65,10 +66,11 @@ func (a *Admin) Backup(ctx context.Context, prefix string) (*Backup, error) {
 		if page.Next == nil {
 			return b, nil
 		}
-		if *page.Next <= query.Get("after") {
+		if *page.Next <= after {
 			return nil, fmt.Errorf("the sidecar repeated the page after %q", *page.Next)
 		}
-		query.Set("after", *page.Next)
+		after = *page.Next
+		query.Set("after", after)
 	}
 }
 
