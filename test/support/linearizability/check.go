@@ -1,16 +1,21 @@
-// Package linearizability checks the history of one exclusive lock and its value against a sequential
-// model, using Porcupine (https://github.com/anishathalye/porcupine).
+// Package linearizability checks the history of one lock against a sequential model, using Porcupine
+// (https://github.com/anishathalye/porcupine).
 //
-// The model covers acquiring without a wait, renewing, releasing and force-releasing the lock, reading its holder, and
-// reading, writing and deleting the value, optionally conditional on a fencing token and a version. A lease's TTL is counted
-// from when its last acknowledged acquire or renewal was sent, and the lease may expire at any time after that. The model
-// does not cover queues, semaphores or streams.
+// The model of an exclusive lock covers acquiring without a wait, renewing, releasing and force-releasing the lock, reading
+// its holder, and reading, writing and deleting its value, optionally conditional on a fencing token and a version.
+//
+// The model of a semaphore applies if the acquires have a holder limit. It covers acquiring with or without a wait,
+// releasing an acknowledged grant, and listing the holders.
+//
+// A lease's TTL is counted from when its last acknowledged acquire or renewal was sent, and the lease may expire at any time
+// after that. Neither model covers streams or the order of waiters.
 package linearizability
 
 import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"time"
 
@@ -20,13 +25,14 @@ import (
 // Kind is the type of a request.
 type Kind string
 
-// The kinds of requests that the model covers.
+// The kinds of requests that the models cover.
 const (
 	Acquire      Kind = "acquire"
 	Renew        Kind = "renew"
 	Release      Kind = "release"
 	ForceRelease Kind = "force-release"
-	GetHolder    Kind = "get-holder" // reports no holder after a forced release
+	GetHolder    Kind = "get-holder"   // reports no holder after a forced release
+	ListHolders  Kind = "list-holders" // of a semaphore
 	Get          Kind = "get"
 	Put          Kind = "put"
 	Delete       Kind = "delete"
@@ -37,6 +43,8 @@ type Request struct {
 	Kind      Kind
 	Lease     string        // for Acquire, Renew and Release; every Acquire must use a new lease ID
 	TTL       time.Duration // of the lease, for Acquire and Renew
+	Limit     int           // the holder limit, for every Acquire of a semaphore
+	Wait      time.Duration // optional, for an Acquire of a semaphore
 	Token     uint64        // for ForceRelease, and optionally for Put and Delete; 0 means none
 	Immediate bool          // for ForceRelease
 	Data      string        // for Put; must not be empty
@@ -54,6 +62,15 @@ type Response struct {
 	ForceReleased bool   // Get reported that the holder has been force-released
 	Data          string // returned by Get
 	Version       uint64 // returned by Get, Put, Delete or version_mismatch; 0 means none
+
+	Holders     []Holder // all holders of a semaphore, oldest first, as reported by ListHolders or a rejected Acquire
+	QueueLength int      // the number of a semaphore's waiters, as reported by lock_held
+}
+
+// Holder identifies a grant of a semaphore.
+type Holder struct {
+	Lease string
+	Token uint64
 }
 
 // Operation is a request and its response.
@@ -76,7 +93,8 @@ var (
 // Check returns nil only if it finds a linearization of the operations, which must all concern the same
 // name. It returns [ErrUndecided] if the search takes longer than timeout.
 func Check(ops []Operation, timeout time.Duration) error {
-	switch porcupine.CheckOperationsTimeout(model, toPorcupine(ops), timeout) {
+	model, history := selectModel(ops)
+	switch porcupine.CheckOperationsTimeout(model, history, timeout) {
 	case porcupine.Ok:
 		return nil
 	case porcupine.Illegal:
@@ -89,22 +107,36 @@ func Check(ops []Operation, timeout time.Duration) error {
 // Visualize writes an HTML page to path that shows the operations and their longest partial
 // linearizations. It repeats the search of [Check], for at most timeout.
 func Visualize(ops []Operation, timeout time.Duration, path string) error {
-	_, info := porcupine.CheckOperationsVerbose(model, toPorcupine(ops), timeout)
+	model, history := selectModel(ops)
+	_, info := porcupine.CheckOperationsVerbose(model, history, timeout)
 	return porcupine.VisualizePath(model, info, path)
 }
 
-var model = (&porcupine.NondeterministicModel{
-	Init: func() []any { return []any{lockState{}} },
-	Step: func(before, op, _ any) (after []any) {
-		for _, s := range before.(lockState).successors(op.(*Operation)) {
-			after = append(after, s)
-		}
-		return after
-	},
-	Equal:             func(a, b any) bool { return a == b },
-	DescribeOperation: func(op, _ any) string { return op.(*Operation).String() },
-	DescribeState:     func(s any) string { return fmt.Sprintf("%+v", s) },
-}).ToModel()
+// selectModel returns the model that applies to the operations, and the history to check against it.
+func selectModel(ops []Operation) (porcupine.Model, []porcupine.Operation) {
+	if slices.ContainsFunc(ops, func(op Operation) bool { return op.Request.Limit > 0 }) {
+		return newModel(semaphoreState.successors, semaphoreState.equal), toPorcupine(resolveOutcomes(ops))
+	}
+	return newModel(lockState.successors, func(a, b lockState) bool { return a == b }), toPorcupine(ops)
+}
+
+// newModel returns a model whose initial state is the zero value of S.
+func newModel[S any](successors func(S, *Operation) []S, equal func(a, b S) bool) porcupine.Model {
+	var initial S
+	model := porcupine.NondeterministicModel{
+		Init: func() []any { return []any{initial} },
+		Step: func(before, op, _ any) (after []any) {
+			for _, s := range successors(before.(S), op.(*Operation)) {
+				after = append(after, s)
+			}
+			return after
+		},
+		Equal:             func(a, b any) bool { return equal(a.(S), b.(S)) },
+		DescribeOperation: func(op, _ any) string { return op.(*Operation).String() },
+		DescribeState:     func(s any) string { return fmt.Sprintf("%+v", s) },
+	}
+	return model.ToModel()
+}
 
 func toPorcupine(ops []Operation) []porcupine.Operation {
 	converted := make([]porcupine.Operation, len(ops))
@@ -139,6 +171,8 @@ func (op *Operation) String() string {
 	req, resp := &op.Request, &op.Response
 	b.WriteString(string(req.Kind))
 	field("lease", req.Lease, req.Lease != "")
+	field("limit", req.Limit, req.Limit != 0)
+	field("wait", req.Wait, req.Wait != 0)
 	field("value", req.Data, req.Data != "")
 	field("token", req.Token, req.Token != 0)
 	field("immediate", true, req.Immediate)
@@ -150,6 +184,8 @@ func (op *Operation) String() string {
 	field("token", resp.Token, resp.Token != 0)
 	field("force_released", true, resp.ForceReleased)
 	field("version", resp.Version, resp.Version != 0)
+	field("holders", resp.Holders, len(resp.Holders) > 0)
+	field("queue_length", resp.QueueLength, resp.QueueLength != 0)
 	return b.String()
 }
 
