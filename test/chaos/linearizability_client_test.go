@@ -129,10 +129,14 @@ func (c *modelClient) nextWrite(view lockView) linearizability.Request {
 	return req
 }
 
-// mustRead reads the value until it gets a response.
+// mustRead reads the value, or the holders of a semaphore, until it gets a response.
 func (c *modelClient) mustRead(name string) {
+	req := linearizability.Request{Kind: linearizability.Get}
+	if isSemaphore(name) {
+		req.Kind = linearizability.ListHolders
+	}
 	testcluster.Eventually(c.t, testenv.Timeout, "a read of "+name, func() error {
-		if _, recorded := c.do(name, linearizability.Request{Kind: linearizability.Get}); !recorded {
+		if _, recorded := c.do(name, req); !recorded {
 			return errors.New("the sidecar is unavailable")
 		}
 		return nil
@@ -147,12 +151,13 @@ func (c *modelClient) do(name string, req linearizability.Request) (resp lineari
 		errors.Is(a.Err, syscall.ECONNREFUSED), errors.Is(a.Err, syscall.ENOENT):
 		return resp, false
 	case a.Err != nil, a.Status == http.StatusGatewayTimeout:
-		if req.Kind == linearizability.Get {
+		if req.Kind == linearizability.Get || req.Kind == linearizability.ListHolders {
 			return resp, false
 		}
 		resp.OutcomeUnknown = true
 	default:
-		resp = c.parseResponse(a)
+		resp = c.parseResponse(name, a)
+		c.log.markQueued(a.Body.Queue)
 	}
 	c.log.add(name, linearizability.Operation{Client: c.id, Request: req, Response: resp,
 		Sent: a.SentAt.Sub(c.log.start), Received: a.ReceivedAt.Sub(c.log.start)})
@@ -168,7 +173,13 @@ func (c *modelClient) send(name string, req linearizability.Request) testcluster
 	lock, value := "/v1/locks/"+name, "/v1/values/"+name
 	switch req.Kind {
 	case linearizability.Acquire:
-		return c.node.Do(ctx, http.MethodPost, lock, "lease", req.Lease, "ttl", req.TTL.String())
+		params := []string{"lease", req.Lease, "ttl", req.TTL.String()}
+		if isSemaphore(name) {
+			params = append(params, "owner", req.Lease, "limit", fmt.Sprint(req.Limit), "wait", req.Wait.String())
+		}
+		return c.node.Do(ctx, http.MethodPost, lock, params...)
+	case linearizability.ListHolders:
+		return c.node.Do(ctx, http.MethodGet, lock)
 	case linearizability.Renew:
 		return c.node.Do(ctx, http.MethodPut, lock, "lease", req.Lease)
 	case linearizability.Release:
@@ -195,10 +206,13 @@ func (c *modelClient) send(name string, req linearizability.Request) testcluster
 	return c.node.Do(ctx, http.MethodPut, value, append(params, "value", req.Data)...)
 }
 
-func (c *modelClient) parseResponse(a testcluster.Response) linearizability.Response {
+func (c *modelClient) parseResponse(name string, a testcluster.Response) linearizability.Response {
 	var body struct{ Version uint64 }
 	if err := json.Unmarshal([]byte(a.RawBody), &body); err != nil || a.Status >= 300 && a.Body.Code == "" {
 		c.t.Errorf("malformed response: %s", a)
+	}
+	if isSemaphore(name) {
+		return parseSemaphoreResponse(&a.Body)
 	}
 	resp := linearizability.Response{Code: a.Body.Code, Token: a.Body.Token, Version: body.Version,
 		Data: strings.Clone(strings.TrimSuffix(a.Body.Value, valuePadding))} // the clone does not retain the padding

@@ -22,7 +22,7 @@ import (
 
 const linearizabilityTimeout = time.Minute // for checking the history of one name
 
-// TestLinearizability_RandomFaults_HistoryMatchesModel runs clients that use locks and values while sidecars
+// TestLinearizability_RandomFaults_HistoryMatchesModel runs clients that use locks, semaphores and values while sidecars
 // are killed, paused, stopped and partitioned, and checks the history of each name with Porcupine. The flag
 // -chaos sets the duration.
 func TestLinearizability_RandomFaults_HistoryMatchesModel(t *testing.T) {
@@ -36,11 +36,16 @@ func TestLinearizability_RandomFaults_HistoryMatchesModel(t *testing.T) {
 	var clients sync.WaitGroup
 	defer clients.Wait()
 	defer cancel()
-	const clientCount = 9
+	const lockClientCount = 9
+	const clientCount = lockClientCount + semaphoreClientCount
 	for id := range clientCount {
 		c := &modelClient{t: t, id: id, node: cluster.Nodes[id%len(cluster.Nodes)], log: log,
 			rng: mathrand.New(mathrand.NewPCG(seed, uint64(id))), readOnly: id < len(cluster.Nodes)}
-		clients.Go(func() { c.run(ctx) })
+		if id < lockClientCount {
+			clients.Go(func() { c.run(ctx) })
+		} else {
+			clients.Go(func() { c.runSemaphore(ctx) })
+		}
 	}
 	for i, node := range cluster.Nodes {
 		r := &holderReader{t: t, firstID: clientCount + 1 + i*readersPerClient, node: node, log: log, seed: seed}
@@ -146,11 +151,17 @@ type operationLog struct {
 
 	mu     sync.Mutex
 	byName map[string][]linearizability.Operation
-	counts map[string]int // by the keys of minimumCounts, among others
+	counts map[string]int  // by the keys of minimumCounts, among others
+	queued map[string]bool // the leases that a read has seen in a queue
 }
 
 func newOperationLog() *operationLog {
-	return &operationLog{start: time.Now(), byName: map[string][]linearizability.Operation{}, counts: map[string]int{}}
+	return &operationLog{
+		start:  time.Now(),
+		byName: map[string][]linearizability.Operation{},
+		counts: map[string]int{},
+		queued: map[string]bool{},
+	}
 }
 
 func (l *operationLog) elapsed() time.Duration { return time.Since(l.start) }
@@ -164,6 +175,10 @@ func (l *operationLog) add(name string, op linearizability.Operation) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.byName[name] = append(l.byName[name], op)
+	if isSemaphore(name) {
+		l.countSemaphoreLocked(&op.Request, &op.Response)
+		return
+	}
 	kind, outcome := string(op.Request.Kind), op.Response.Outcome()
 	if op.Response.OutcomeUnknown {
 		l.counts[outcome]++
@@ -205,6 +220,8 @@ var minimumCounts = map[string]int{
 	"get/ok": 100, "get/no_value": 20,
 	"put/ok": 50, "put/ok/token": 20, "put/ok/version": 10, "put/stale_token": 20, "put/version_mismatch": 20,
 	"delete/ok": 20, "delete/ok/token": 5, "delete/ok/version": 3, "delete/stale_token": 5, "delete/version_mismatch": 5,
+	"semaphore/acquire/ok/queued": 10, "semaphore/acquire/lock_held/full": 5, "semaphore/acquire/wait_timeout": 5,
+	"semaphore/release/ok": 20, "semaphore/list-holders/ok": 20,
 	"unknown": 1,
 }
 
