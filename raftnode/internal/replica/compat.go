@@ -18,8 +18,8 @@ func WithUpgradeHint(err error) error {
 		"To see which releases the cluster runs, use `sidelock members` on a running sidecar", err)
 }
 
-// checkFormatSupported returns an error if a log entry or the newest snapshot was written in the format of a newer
-// release. Since it reads the log anyway, it also passes the indexes of the snapshot and of the non-command entries to
+// checkFormatSupported returns an error if a log entry or the newest snapshot was written in an unsupported
+// format. Since it reads the log anyway, it also passes the indexes of the snapshot and of the non-command entries to
 // the gaps tracker.
 //
 // It must run before raft starts. Otherwise raft would fall back to an older snapshot, and would take part in the
@@ -45,14 +45,14 @@ func checkFormatSupported(logs raft.LogStore, snapshots raft.SnapshotStore, gaps
 			continue
 		}
 		// Corrupt entries are reported later, when the log is replayed.
-		if _, err := lease.DecodeEntry(l.Data); errors.Is(err, lease.ErrNewerVersion) {
+		if _, err := lease.DecodeEntry(l.Data); isUnsupportedFormat(err) {
 			return WithUpgradeHint(fmt.Errorf("log entry %d cannot be applied: %w", i, err))
 		}
 	}
 	return nil
 }
 
-// checkSnapshotFormat returns an error if the newest snapshot has the format of a newer release. Otherwise it
+// checkSnapshotFormat returns an error if the newest snapshot has an unsupported format. Otherwise it
 // returns the snapshot's index, or 0 if there is no snapshot.
 func checkSnapshotFormat(snapshots raft.SnapshotStore) (uint64, error) {
 	list, err := snapshots.List()
@@ -64,8 +64,12 @@ func checkSnapshotFormat(snapshots raft.SnapshotStore) (uint64, error) {
 		return 0, err
 	}
 	defer content.Close()
-	if err := lease.CheckSnapshotFormat(content); errors.Is(err, lease.ErrNewerVersion) {
+	if err := lease.CheckSnapshotFormat(content); isUnsupportedFormat(err) {
 		return 0, err
 	}
 	return list[0].Index, nil
+}
+
+func isUnsupportedFormat(err error) bool {
+	return errors.Is(err, lease.ErrNewerVersion) || errors.Is(err, lease.ErrOlderFormat)
 }

@@ -58,7 +58,7 @@ func TestFSM_NewerData_StopsWithUpgradeHint(t *testing.T) {
 
 // The node must not join the cluster by falling back to an older snapshot, or to the part of the log before the newer
 // entry.
-func TestCheckFormatSupported_NewerData_IsRejected(t *testing.T) {
+func TestCheckFormatSupported_NewerOrOlderData_IsRejected(t *testing.T) {
 	snapshot, entry := newerReleaseData()
 	tick := lease.AppendEntry(nil, &lease.Entry{Term: 1})
 	logOf := func(first uint64, data ...[]byte) raft.LogStore {
@@ -125,5 +125,14 @@ func TestCheckFormatSupported_NewerData_IsRejected(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			wantUpgradeHint(t, checkFormatSupported(c.logs, c.snapshots, new(nonCommandTracker)))
 		})
+	}
+	for name, err := range map[string]error{
+		"an older entry": checkFormatSupported(logOf(1, []byte{11, 1, 0, 0, 0}), snapshotsOf(), new(nonCommandTracker)),
+		"an older snapshot": checkFormatSupported(logOf(1), snapshotsOf([]byte("sidelock-state\x00\x10")),
+			new(nonCommandTracker)),
+	} {
+		if !errors.Is(err, lease.ErrOlderFormat) {
+			t.Errorf("%s: got %v, want ErrOlderFormat", name, err)
+		}
 	}
 }
