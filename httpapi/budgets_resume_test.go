@@ -22,7 +22,7 @@ import (
 func newRestartedSidecar(t *testing.T) (*sharedSidecar, *atomic.Int64) {
 	opened := new(atomic.Int64)
 	node := newFakeNode()
-	node.hold = func(_ context.Context, c lease.Command, _ time.Duration) (locks.Hold, locks.TimedResult, error) {
+	node.hold = func(_ context.Context, c *lease.Acquire, _ time.Duration) (locks.Hold, locks.TimedResult, error) {
 		opened.Add(1)
 		return newFakeHold(holding), grantedResult(c), nil
 	}
@@ -114,7 +114,7 @@ func TestResume_SlowCluster_LimitsResumesInFlightPerKey(t *testing.T) {
 		var started atomic.Int64
 		commit := make(chan struct{})
 		node := newFakeNode()
-		node.hold = func(context.Context, lease.Command, time.Duration) (locks.Hold, locks.TimedResult, error) {
+		node.hold = func(context.Context, *lease.Acquire, time.Duration) (locks.Hold, locks.TimedResult, error) {
 			started.Add(1)
 			<-commit
 			return nil, locks.TimedResult{Result: lease.Result{Code: lease.LeaseEnded}}, nil

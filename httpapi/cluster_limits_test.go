@@ -14,7 +14,7 @@ func TestChangeLimits_UpdatesOnlyGivenLimits(t *testing.T) {
 	node := newFakeNode()
 	now := lease.DefaultSettings()
 	node.do = func(_ context.Context, c lease.Command) (locks.TimedResult, error) {
-		now = now.WithOverrides(*c.Settings)
+		now = now.WithOverrides(*c.(*lease.Configure).Settings)
 		return locks.TimedResult{Result: lease.Result{Settings: &now}}, nil
 	}
 	api := httpapi.New(httpapi.Config{Node: node})

@@ -31,7 +31,7 @@ func TestConnectionLimit_IdleConnections_AreEvicted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const most = 3
 		node, waiting := newFakeNode(), make(chan struct{})
-		node.acquire = func(ctx context.Context, c lease.Command, wait time.Duration) (locks.TimedResult, error) {
+		node.acquire = func(ctx context.Context, c *lease.Acquire, wait time.Duration) (locks.TimedResult, error) {
 			waiting <- struct{}{}
 			<-ctx.Done()
 			return locks.TimedResult{}, ctx.Err()
@@ -68,7 +68,7 @@ func TestConnectionLimit_IdleConnections_AreEvicted(t *testing.T) {
 func TestConnectionLimit_AllBlocked_RenewalsSucceed(t *testing.T) {
 	const most = 7
 	node, waiting := newFakeNode(), make(chan struct{})
-	node.acquire = func(ctx context.Context, c lease.Command, wait time.Duration) (locks.TimedResult, error) {
+	node.acquire = func(ctx context.Context, c *lease.Acquire, wait time.Duration) (locks.TimedResult, error) {
 		waiting <- struct{}{}
 		<-ctx.Done()
 		return locks.TimedResult{}, ctx.Err()
@@ -184,7 +184,7 @@ func TestRequest_BodyNeverArrives_RespondsAndCloses(t *testing.T) {
 func TestWait_LongerThanReadTimeout_Continues(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newFakeNode()
-		node.acquire = func(ctx context.Context, c lease.Command, wait time.Duration) (locks.TimedResult, error) {
+		node.acquire = func(ctx context.Context, c *lease.Acquire, wait time.Duration) (locks.TimedResult, error) {
 			ctx, cancel := context.WithTimeout(ctx, wait)
 			defer cancel()
 			if <-ctx.Done(); ctx.Err() != context.DeadlineExceeded {

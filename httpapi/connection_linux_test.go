@@ -19,7 +19,7 @@ import (
 func TestAcquire_ClientSendsTooMuchAhead_IsCanceled(t *testing.T) {
 	t.Parallel()
 	node, gaveUp := newFakeNode(), make(chan struct{})
-	node.acquire = func(ctx context.Context, _ lease.Command, _ time.Duration) (locks.TimedResult, error) {
+	node.acquire = func(ctx context.Context, _ *lease.Acquire, _ time.Duration) (locks.TimedResult, error) {
 		<-ctx.Done()
 		close(gaveUp)
 		return locks.TimedResult{}, ctx.Err()
@@ -59,7 +59,7 @@ func TestListen_ClientHostFails_IsDetectedInTime(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			h := newFakeHold(locks.HoldState{ClaimState: lease.ClaimHolding, Token: 17, TTL: time.Hour, ValidFor: time.Hour})
 			n := newFakeNode()
-			n.hold = func(context.Context, lease.Command, time.Duration) (locks.Hold, locks.TimedResult, error) {
+			n.hold = func(context.Context, *lease.Acquire, time.Duration) (locks.Hold, locks.TimedResult, error) {
 				return h, locks.TimedResult{Result: lease.Result{TTL: time.Hour}}, nil
 			}
 			c := open(t, serve(t, httpapi.Config{Node: n}))

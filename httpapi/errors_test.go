@@ -171,7 +171,7 @@ func TestProblem_ReplicationErrors(t *testing.T) {
 			want = 429
 		case raftnode.CodeOutcomeUnknown:
 			want = 504
-			if d.Lease != string(node.lastCommand(t).Lease) || d.Lease == "" {
+			if d.Lease != string(lease.LeaseOf(node.lastCommand(t))) || d.Lease == "" {
 				t.Errorf("outcome_unknown does not say with which lease to repeat: %+v", d)
 			}
 		}
@@ -243,7 +243,7 @@ func TestProblem_FailedRead_IsNotOutcomeUnknown(t *testing.T) {
 func TestRetryAfter_IsWholeSecondsWithinBounds(t *testing.T) {
 	for after, want := range map[time.Duration]int{0: 1, 1: 1, time.Second: 1, 1001 * time.Millisecond: 2, time.Hour: 15} {
 		node := newFakeNode()
-		node.acquire = func(context.Context, lease.Command, time.Duration) (locks.TimedResult, error) {
+		node.acquire = func(context.Context, *lease.Acquire, time.Duration) (locks.TimedResult, error) {
 			return locks.TimedResult{Result: lease.Result{Code: lease.WaitTimeout, RetryAfter: after}}, nil
 		}
 		resp := doRequest(t, httpapi.New(httpapi.Config{Node: node}).Handler(), formRequest("POST", "/v1/locks/a", "wait=1s"))

@@ -17,7 +17,7 @@ import (
 func TestPipeline_ResumeAbandonedInFlight_IsWithdrawnAsUndelivered(t *testing.T) {
 	runWithHold(t, holding, `"op":"hold"`, func(t *testing.T, f silenceFixture) {
 		h, commit := newFakeHold(holding), make(chan struct{})
-		f.node.hold = func(_ context.Context, c lease.Command, _ time.Duration) (locks.Hold, locks.TimedResult, error) {
+		f.node.hold = func(_ context.Context, c *lease.Acquire, _ time.Duration) (locks.Hold, locks.TimedResult, error) {
 			<-commit
 			return h, grantedResult(c), nil
 		}

@@ -15,7 +15,7 @@ import (
 func TestPipeline_WaiterReleased_ReportsReason(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, hold := newFakeNode(), newFakeHold(waiting)
-		n.hold = func(_ context.Context, c lease.Command, _ time.Duration) (locks.Hold, locks.TimedResult, error) {
+		n.hold = func(_ context.Context, c *lease.Acquire, _ time.Duration) (locks.Hold, locks.TimedResult, error) {
 			return hold, grantedResult(c), nil
 		}
 		c := openPipeline(t, serve(t, httpapi.Config{Node: n}))

@@ -45,7 +45,7 @@ func TestPipeline_MaxHoldOfHold_CountsFromGrant(t *testing.T) {
 func TestPipeline_MaxHoldOfResume_CountsFromRequest(t *testing.T) {
 	runWithHold(t, holding, `"op":"hold"`, func(t *testing.T, f silenceFixture) {
 		f.hold = newFakeHold(holding)
-		f.node.hold = func(_ context.Context, c lease.Command, _ time.Duration) (locks.Hold, locks.TimedResult, error) {
+		f.node.hold = func(_ context.Context, c *lease.Acquire, _ time.Duration) (locks.Hold, locks.TimedResult, error) {
 			<-time.After(4 * time.Second)
 			return f.hold, grantedResult(c), nil
 		}

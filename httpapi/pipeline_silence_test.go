@@ -156,13 +156,9 @@ func TestPipeline_ClientHalfCloses_CountsAsSilent(t *testing.T) {
 func TestPipeline_Backpressure_DoesNotCountAsSilence(t *testing.T) {
 	runWithHold(t, holding, campaignFields, func(t *testing.T, f silenceFixture) {
 		unblock := make(chan struct{})
-		respond := func(c lease.Command) (locks.TimedResult, error) {
+		f.node.do = func(_ context.Context, c lease.Command) (locks.TimedResult, error) {
 			<-unblock
 			return grantedResult(c), nil
-		}
-		f.node.do = func(_ context.Context, c lease.Command) (locks.TimedResult, error) { return respond(c) }
-		f.node.acquire = func(_ context.Context, c lease.Command, _ time.Duration) (locks.TimedResult, error) {
-			return respond(c)
 		}
 		release := `{"id":2,"op":"release","name":"b","lease":"` + clientLeaseID + `b"}`
 		f.send(strings.Repeat(release+"\n", pipeline.MaxRunning) + release)

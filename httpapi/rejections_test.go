@@ -16,7 +16,7 @@ func TestBudgets_RejectedByNode_IsCountedUnderLimitAndKey(t *testing.T) {
 	for name, want := range map[string]string{"": "raft_leader team", "withdrawal_backlog": "withdrawal_backlog team"} {
 		synctest.Test(t, func(t *testing.T) {
 			node := newFakeNode()
-			node.hold = func(context.Context, lease.Command, time.Duration) (locks.Hold, locks.TimedResult, error) {
+			node.hold = func(context.Context, *lease.Acquire, time.Duration) (locks.Hold, locks.TimedResult, error) {
 				return nil, locks.TimedResult{}, &raftnode.Error{Code: raftnode.CodeOverloaded, Budget: name}
 			}
 			s := newSharedSidecar(t, node, 0)

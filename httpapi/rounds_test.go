@@ -16,7 +16,7 @@ func TestAcquire_RoundOptions_ReachCommand(t *testing.T) {
 	n := newFakeNode()
 	doRequest(t, httpapi.New(httpapi.Config{Node: n}).Handler(), formRequest("POST", "/v1/locks/a",
 		"round=mon&job=backup&schedule=new&previous_schedule=old&start_delay=1h&next_run_in=23h&retry_window=5m&rerun=1"))
-	got := *n.lastCommand(t).Round
+	got := *lastCommandAs[*lease.Acquire](t, n).Round
 	if period := time.Duration(got.NextRunAtMicros-got.ScheduledAtMicros) * time.Microsecond; period.Round(time.Hour) != 24*time.Hour {
 		t.Errorf("the period is %v", period)
 	}
@@ -44,7 +44,8 @@ func TestForgetRounds_ManyLocks_RepeatsCommand(t *testing.T) {
 	}
 	counts = []int{lease.MaxHistoriesForgottenPerCommand, 7}
 	got, _ := io.ReadAll(doRequest(t, api.AdminHandler(), formRequest("DELETE", "/v1/rounds", "prefix=a")).Body)
-	if c := n.lastCommand(t); string(got) != `{"forgotten":1007}`+"\n" || c.Prefix != "a" || c.Name != "" {
+	if c := lastCommandAs[*lease.ForgetRounds](t, n); string(got) != `{"forgotten":1007}`+"\n" ||
+		c.Prefix != "a" || c.Name != "" {
 		t.Errorf("got %s for %+v", got, c)
 	}
 	counts = []int{lease.MaxHistoriesForgottenPerCommand}

@@ -31,7 +31,7 @@ func TestTransfer_RequiresAdministratorAndIsAudited(t *testing.T) {
 	want("no token", doRequest(t, open.AdminHandler(), formRequest("POST", path, "")).StatusCode, 400)
 	want("empty successor", doRequest(t, open.AdminHandler(), formRequest("POST", path, "token=5&to=")).StatusCode, 400)
 	want("administrator", doRequest(t, open.AdminHandler(), formRequest("POST", path, "token=5&to=web-1")).StatusCode, 202)
-	if c := node.lastCommand(t); c.Op != lease.OpTransfer || c.Token != 5 || c.Successor != "web-1" {
+	if c := lastCommandAs[*lease.Transfer](t, node); c.Token != 5 || c.Successor != "web-1" {
 		t.Errorf("command is %+v", c)
 	}
 	result = lease.Result{Code: lease.NoSuccessor, Detail: lease.DetailNoStandby}
@@ -45,7 +45,7 @@ func TestCampaign_Priority_IsPassedOnOrRejected(t *testing.T) {
 	node := newFakeNode()
 	h := httpapi.New(httpapi.Config{Node: node}).Handler()
 	doRequest(t, h, formRequest("POST", "/v1/elections/a", "priority=1000"))
-	if c := node.lastCommand(t); c.Priority != 1000 || c.SpecifiedFields&lease.FieldPriority == 0 {
+	if c := lastCommandAs[*lease.Acquire](t, node); c.Priority != 1000 || c.SpecifiedFields&lease.FieldPriority == 0 {
 		t.Errorf("command is %+v", c)
 	}
 	for _, target := range []string{"/v1/elections/a?priority=1001", "/v1/elections/a?priority=-1", "/v1/locks/a?priority=1"} {

@@ -11,10 +11,10 @@ func TestHistory_ManyValueChanges_KeepsLosses(t *testing.T) {
 	r.wantHeld(r.do(campaign("mail", "a")))
 	r.advance(time.Minute)
 	r.wantHeld(r.do(campaign("mail", "b")))
-	r.want(r.do(release("mail", "b", election, func(c *Command) { c.LossReason = LossDeadline })), OK)
+	r.want(r.do(release("mail", "b", election, func(c *Release) { c.LossReason = LossDeadline })), OK)
 	r.wantHeld(r.do(campaign("mail", "c")))
 	for i := range 2 * HistoryLength {
-		r.want(r.do(renew("mail", "c", election, value(strconv.Itoa(i)))), OK)
+		r.want(r.do(renew("mail", "c", election, newValue(strconv.Itoa(i)))), OK)
 	}
 	events := r.s.Query(Query{Type: QueryHistory, Kind: KindElection, Name: "mail"}).AbnormalEvents
 	if len(events) != 2 || events[0].Type != EventExpired || events[1].LossReason != LossDeadline {

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func (m *refModel) nodeOf(c *Command) string {
+func (m *refModel) nodeOf(c *Acquire) string {
 	return m.sessions[slices.IndexFunc(m.sessions, func(s *modelSession) bool { return s.id == c.Session })].node
 }
 
@@ -32,10 +32,8 @@ func (m *refModel) responsiveStandbys(k resourceKey, reachable []string) []*mode
 	})
 }
 
-func (m *refModel) transfer(c *Command, k resourceKey) Result {
-	if k.kind != KindElection {
-		return Result{Code: InvalidRequest}
-	}
+func (m *refModel) transfer(c *Transfer) Result {
+	k := resourceKey{KindElection, c.Name}
 	leaders := m.claimsAt(k, true)
 	if len(leaders) == 0 || leaders[0].token != c.Token || leaders[0].ended != NotEnded {
 		return Result{Code: StaleToken}

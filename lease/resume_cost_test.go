@@ -7,10 +7,9 @@ func TestResume_MultiLockOnSameNode_DoesNotRewriteOtherClaims(t *testing.T) {
 	allocations := func(names []string) float64 {
 		r := newFixture(t)
 		r.wantHeld(r.do(acquire(names[0], "x", extraNames(names[1:]...), attempt(1))))
-		k := Renewal{Kind: KindLock, Name: names[0], ExtraNames: names[1:], Lease: id("x"), AcquireAttemptID: 2, IsHold: true}
-		c := r.assignID(Command{Op: OpResume, Renewals: []Renewal{k}})
+		k := ResumedHold{Renewal: renewal(names[0], "x", heldBy(2)), ExtraNames: names[1:]}
 		return testing.AllocsPerRun(100, func() {
-			if got := r.s.resumeHold(&c, &k); got.Code != OK {
+			if got := r.s.resumeHold(r.session, &k); got.Code != OK {
 				t.Fatalf("got %+v", got)
 			}
 		})

@@ -6,15 +6,15 @@ import (
 )
 
 // standby returns the campaign of a hold with a TTL of two minutes.
-func standby(lease string, options ...option) Command {
-	c := campaign("e", lease, append([]option{ttl(2 * time.Minute), attempt(1)}, options...)...)
+func standby(lease string, options ...acquireOption) *Acquire {
+	c := campaign("e", lease, append([]acquireOption{ttl(2 * time.Minute), attempt(1)}, options...)...)
 	c.IsHold = true
 	return c
 }
 
 // renewHolds returns the command with which a sidecar renews its candidates.
-func renewHolds(change func(*Renewal), leases ...string) Command {
-	c := Command{Op: OpKeepAlive}
+func renewHolds(change func(*Renewal), leases ...string) *KeepAlive {
+	c := &KeepAlive{}
 	for _, lease := range leases {
 		r := Renewal{Kind: KindElection, Name: "e", Lease: id(lease), AcquireAttemptID: 1, IsHold: true}
 		if change != nil {
@@ -28,7 +28,7 @@ func renewHolds(change func(*Renewal), leases ...string) Command {
 // transferTo starts a transfer while only the node n1 is known to be alive.
 func (f *fixture) transferTo(owner string) Result {
 	f.t.Helper()
-	return f.do(Command{Op: OpTransfer, Kind: KindElection, Name: "e", Token: f.leader("e").Token, Successor: owner,
+	return f.do(&Transfer{Name: "e", Token: f.leader("e").Token, Successor: owner,
 		ReachableNodes: []string{"n1"}})
 }
 
@@ -60,8 +60,8 @@ func TestTransfer_ChoosesOnlyResponsiveStandby(t *testing.T) {
 			r.doBatch(standby("old"), standby("frozen", ttl(27*time.Second)), standby("dead"), standby("before", owner("restarted")))
 			r.advance(20 * time.Second)
 			r.doBatch(renewHolds(func(r *Renewal) { r.ClientSilence = new(20 * time.Second) }, "frozen"),
-				standby("detached"), with(detach("e", "detached", 1), []option{election}),
-				standby("cutoff", from(r.openSession("n2"))), standby("alive"), standby("restarted"),
+				standby("detached"), detach("e", "detached", 1, election),
+				from(r.openSession("n2"), standby("cutoff")), standby("alive"), standby("restarted"),
 				standby("twin1", owner("twin")), standby("twin2", owner("twin")))
 			got := r.transferTo(c.to)
 			if got.Successor != c.want || got.Detail != c.detail {
@@ -118,7 +118,7 @@ func TestTransfer_Confirmation_RequiresTheClient(t *testing.T) {
 	for name, confirmation := range map[string]Command{
 		"keepalive":         renewHolds(func(r *Renewal) { r.GrantConfirmed = true }, "next"),
 		"candidacy renewal": renew("e", "next", election),
-		"lease renewal":     onLease(OpRenewLease, "next"),
+		"lease renewal":     renewLease("next"),
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newFixture(t)

@@ -38,7 +38,7 @@ func TestIsLeader_AfterResignation_IsFalse(t *testing.T) {
 		tc.isolate(h) // the resignation cannot even be sent
 		ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
 		defer cancel()
-		resign := lease.Command{Op: lease.OpRelease, Kind: lease.KindElection, Name: "e", Lease: leaseIDFor("chief")}
+		resign := &lease.Release{ClaimRef: electionClaim("e", "chief")}
 		if _, err := h.runningNode().Do(ctx, resign); err == nil {
 			t.Fatal("it was carried")
 		}
@@ -68,14 +68,12 @@ func TestIsLeader_ResignedDuringFirstRenewal_IsFalse(t *testing.T) {
 		tc.mustAcquire(l, candidateCommand("e", "chief", time.Hour, 1))
 		deputy := candidateCommand("e", "deputy", time.Hour, 2)
 		deputy.Wait = true
-		tc.mustSubmit(l, deputy)
-		tc.mustSubmit(l, lease.Command{Op: lease.OpRelease, Kind: lease.KindElection, Name: "e", Lease: leaseIDFor("chief")})
+		tc.mustSubmit(l, &deputy)
+		tc.mustSubmit(l, &lease.Release{ClaimRef: electionClaim("e", "chief")})
 		l.clock.freeze() // put both commands in one entry
 		var calls sync.WaitGroup
-		for _, op := range []lease.Op{lease.OpRenew, lease.OpRelease} {
-			calls.Go(func() {
-				tc.mustSubmit(l, lease.Command{Op: op, Kind: lease.KindElection, Name: "e", Lease: leaseIDFor("deputy")})
-			})
+		for _, c := range []lease.Command{&lease.Renew{ClaimRef: deputy.ClaimRef}, &lease.Release{ClaimRef: deputy.ClaimRef}} {
+			calls.Go(func() { tc.mustSubmit(l, c) })
 			tc.sleep(time.Millisecond)
 		}
 		l.clock.thaw()
@@ -102,7 +100,7 @@ func TestIsLeader_BothStreamsClosed_IsFalse(t *testing.T) {
 		}
 		older.Close(disconnectWhileHolding)
 		tc.eventually(time.Second, "another candidate leads", func() bool {
-			out, err := l.runningNode().Do(timeoutCtx(time.Second), candidateCommand("e", "next", time.Minute, 3))
+			out, err := l.runningNode().Do(timeoutCtx(time.Second), new(candidateCommand("e", "next", time.Minute, 3)))
 			return err == nil && out.State == lease.ClaimHolding
 		})
 		if _, valid, leads := f.runningNode().IsLeader("e"); leads {
@@ -118,16 +116,13 @@ func TestRenewUntilChange_Standby_ReturnsWhenElected(t *testing.T) {
 		for i, h := range tc.hosts {
 			name := "e" + h.name
 			tc.mustAcquire(tc.hosts[(i+1)%3], candidateCommand(name, "first"+name, time.Hour, 1))
-			out, err := h.runningNode().Do(timeoutCtx(time.Second), func() lease.Command {
-				c := candidateCommand(name, "second"+name, time.Second, 2)
-				c.Wait = true
-				return c
-			}())
+			second := candidateCommand(name, "second"+name, time.Second, 2)
+			second.Wait = true
+			out, err := h.runningNode().Do(timeoutCtx(time.Second), &second)
 			if err != nil || out.State != lease.ClaimWaiting {
 				t.Fatalf("%+v %v", out, err)
 			}
-			renew := lease.Command{Op: lease.OpRenew, Kind: lease.KindElection, Name: name, Lease: leaseIDFor("second" + name),
-				ClaimValue: "v", SpecifiedFields: lease.FieldClaimValue}
+			renew := lease.Renew{ClaimRef: electionClaim(name, "second"+name), NewClaimValue: new("v")}
 			begin := time.Now()
 			out, err = h.runningNode().RenewCampaignUntilChange(timeoutCtx(10*time.Second), renew, 5*time.Second)
 			if took := time.Since(begin); err != nil || out.State != lease.ClaimWaiting || took < 5*time.Second ||
@@ -141,7 +136,7 @@ func TestRenewUntilChange_Standby_ReturnsWhenElected(t *testing.T) {
 			}()
 			tc.sleep(10 * time.Second)
 			resigned := time.Now()
-			resign := lease.Command{Op: lease.OpRelease, Kind: lease.KindElection, Name: name, Lease: leaseIDFor("first" + name)}
+			resign := &lease.Release{ClaimRef: electionClaim(name, "first"+name)}
 			if out, err := tc.hosts[(i+2)%3].runningNode().Do(timeoutCtx(time.Second), resign); err != nil || out.Code != lease.OK {
 				t.Fatalf("%+v %v", out, err)
 			}
@@ -165,11 +160,10 @@ func TestRenewUntilChange_Partition_OutcomeIsUnknown(t *testing.T) {
 		tc.mustAcquire(tc.leader(), candidateCommand("e", "chief", time.Hour, 1))
 		c := candidateCommand("e", "standby", 3*time.Second, 2)
 		c.Wait = true
-		if out, err := h.runningNode().Do(timeoutCtx(time.Second), c); err != nil || out.State != lease.ClaimWaiting {
+		if out, err := h.runningNode().Do(timeoutCtx(time.Second), &c); err != nil || out.State != lease.ClaimWaiting {
 			t.Fatalf("%+v %v", out, err)
 		}
-		renew := lease.Command{Op: lease.OpRenew, Kind: lease.KindElection, Name: "e", Lease: leaseIDFor("standby"), ClaimValue: "new",
-			SpecifiedFields: lease.FieldClaimValue}
+		renew := lease.Renew{ClaimRef: electionClaim("e", "standby"), NewClaimValue: new("new")}
 		back := make(chan acquireResult, 1)
 		go func() {
 			out, err := h.runningNode().RenewCampaignUntilChange(timeoutCtx(25*time.Second), renew, 20*time.Second)
@@ -190,7 +184,7 @@ func TestRenewUntilChange_Leader_ReturnsBeforeExpiry(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
 		h := tc.follower()
 		tc.mustAcquire(h, candidateCommand("e", "chief", 6*time.Second, 1))
-		renew := lease.Command{Op: lease.OpRenew, Kind: lease.KindElection, Name: "e", Lease: leaseIDFor("chief")}
+		renew := lease.Renew{ClaimRef: electionClaim("e", "chief")}
 		for range 5 {
 			begin := time.Now()
 			out, err := h.runningNode().RenewCampaignUntilChange(timeoutCtx(25*time.Second), renew, 20*time.Second)

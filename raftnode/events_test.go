@@ -299,7 +299,7 @@ func TestProxyEvents_MembersFail_ResumesWithoutGap(t *testing.T) {
 					acts++
 					owner := fmt.Sprintf("owner%d", acts)
 					tc.eventually(20*time.Second, "a lock is granted", func() bool {
-						out, err := proxy.runningNode().Do(timeoutCtx(time.Second), lockCommand(owner, owner, time.Hour, 1))
+						out, err := proxy.runningNode().Do(timeoutCtx(time.Second), new(lockCommand(owner, owner, time.Hour, 1)))
 						return err == nil && out.State == lease.ClaimHolding
 					})
 					tc.eventually(limit, "the stream reports the grant to "+owner, func() bool { return r.sawGrant(owner) })

@@ -8,6 +8,7 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -33,9 +34,10 @@ func TestSnapshot_FewLargeEntries_KeepsDiskSmall(t *testing.T) {
 		m := n.replica.Instance()
 		commands := make([]lease.Command, 1000)
 		for i := range commands { // the session does not exist, so the commands change nothing
-			commands[i] = lockCommand("a", "one", time.Minute, 1)
-			commands[i].CommandID = lease.CommandID{Session: 1 << 40, Seq: uint64(i + 1)}
-			commands[i].Metadata = []lease.MetadataPair{{Key: "k", Value: strings.Repeat("x", lease.MaxMetadataBytes-1)}}
+			c := lockCommand("a", "one", time.Minute, 1)
+			c.CommandID = lease.CommandID{Session: 1 << 40, Seq: uint64(i + 1)}
+			c.Metadata = []lease.MetadataPair{{Key: "k", Value: strings.Repeat("x", lease.MaxMetadataBytes-1)}}
+			commands[i] = &c
 		}
 		for range 80 { // 320 MB
 			entry := lease.AppendEntry(nil, &lease.Entry{Term: m.Raft.CurrentTerm(), Commands: commands})
@@ -92,7 +94,7 @@ func TestIdleCluster_FullOfTombstones_RecoversAfterOneMinute(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			runCluster(t, 3, func(tc *testCluster) {
 				h := tc.hosts[0]
-				tc.mustDo(lease.Command{Op: lease.OpConfigure, Settings: &lease.Settings{MaxTombstones: 3}})
+				tc.mustDo(&lease.Configure{Settings: &lease.Settings{MaxTombstones: 3}})
 				for _, who := range []string{"a", "b", "c"} {
 					tc.mustAcquire(h, lockCommand("job", who, time.Hour, 1))
 					tc.mustRelease(h, "job", who)
@@ -159,14 +161,14 @@ func (s *soak) configure(tc *testCluster) {
 
 func (s *soak) recordOps(l *raft.Log) {
 	entry, _ := lease.DecodeEntry(l.Data)
-	for i := range entry.Commands {
-		s.appliedOps.LoadOrStore(entry.Commands[i].Op, true)
+	for _, c := range entry.Commands {
+		s.appliedOps.LoadOrStore(c.Op(), true)
 	}
 }
 
 func (s *soak) run(tc *testCluster) {
 	tc.awaitRoles(time.Minute, 3, 1, 1)
-	tc.mustSubmit(tc.leader(), lease.Command{Op: lease.OpConfigure, Settings: &lease.Settings{MaxIdleResources: 100}})
+	tc.mustSubmit(tc.leader(), &lease.Configure{Settings: &lease.Settings{MaxIdleResources: 100}})
 	sidecars := map[string]*testHost{}
 	tc.eventually(time.Minute, "every node knows its role", func() bool {
 		clear(sidecars)
@@ -222,8 +224,17 @@ func (s *soak) runPeriods(sidecar *testHost, n int) (heaps []int) {
 	return heaps
 }
 
+// emptyCommand is encoded as a command of any operation that has no fields set.
+type emptyCommand struct {
+	lease.KeepAlive
+	op lease.Op
+}
+
+func (c *emptyCommand) Op() lease.Op { return c.op }
+
 func isKnownOp(op lease.Op) bool {
-	return lease.DecodeMessage(lease.AppendMessage(nil, &lease.Command{Op: op}), new(lease.Command)) == nil
+	_, err := lease.DecodeCommand(lease.AppendCommand(nil, &emptyCommand{op: op}))
+	return !errors.Is(err, lease.ErrNewerVersion)
 }
 
 // runClients runs new clients until they have finished.

@@ -61,7 +61,7 @@ func TestPartialPartition_FromLeader_RelaysRequests(t *testing.T) {
 
 				leader, term := tc.partitionFromLeader(victim), tc.highestTerm()
 				cut := time.Now()
-				out, err := victim.runningNode().Do(timeoutCtx(20*time.Second), lockCommand("n", "new", time.Minute, 1))
+				out, err := victim.runningNode().Do(timeoutCtx(20*time.Second), new(lockCommand("n", "new", time.Minute, 1)))
 				took := time.Since(cut)
 				if err != nil || out.Code != lease.OK || took > rerouteTimeout {
 					t.Errorf("granted after %v: %+v %v", took, out, err)

@@ -32,7 +32,7 @@ func TestProxy_LeaderFailover_RecoversQuickly(t *testing.T) {
 					old := tc.leader()
 					begun := time.Now()
 					fault(tc, old)
-					out, err := proxy.runningNode().Do(timeoutCtx(20*time.Second), lockCommand("l", "holder", time.Hour, 1))
+					out, err := proxy.runningNode().Do(timeoutCtx(20*time.Second), new(lockCommand("l", "holder", time.Hour, 1)))
 					if took := time.Since(begun); err != nil || out.Code != lease.OK || took > 2*time.Second {
 						t.Errorf("back after %v: %+v %v", took, out, err)
 					}
@@ -59,7 +59,7 @@ func TestProxy_UnreachableVoter_DoesNotDelayLeaderDiscovery(t *testing.T) {
 			old := tc.leader()
 			begun := time.Now()
 			tc.isolate(old)
-			out, err := proxy.runningNode().Do(timeoutCtx(20*time.Second), lockCommand("l", "holder", time.Hour, 1))
+			out, err := proxy.runningNode().Do(timeoutCtx(20*time.Second), new(lockCommand("l", "holder", time.Hour, 1)))
 			if took := time.Since(begun); err != nil || out.Code != lease.OK || took > 2*time.Second {
 				t.Errorf("%d: back after %v: %+v %v", i, took, out, err)
 			}
@@ -229,7 +229,7 @@ func TestProxy_Hold_ReportsStateChanges(t *testing.T) {
 		}
 		tc.sleep(250 * time.Millisecond)
 		// A forced release through any node notifies the holder immediately, and the next waiter is granted.
-		force := lease.Command{Op: lease.OpForceRelease, Kind: lease.KindLock, Name: "l", Token: now.Token, Message: "stuck"}
+		force := &lease.ForceRelease{Kind: lease.KindLock, Name: "l", Token: now.Token, Message: "stuck"}
 		if out := tc.mustSubmit(other, force); out.Code != lease.OK {
 			t.Fatalf("%+v", out)
 		}

@@ -44,8 +44,11 @@ func TestBackupRecord_JSONRoundTrip_KeepsEveryField(t *testing.T) {
 			t.Fatalf("%s: %v", encoded, err)
 		}
 		c, err := newRestoreCommand(&record, 1000)
-		if err != nil || !reflect.DeepEqual(c.Restore.Record, want) {
-			t.Errorf("%s: got %+v, %v; want %+v", encoded, c.Restore.Record.Rounds, err, want.Rounds)
+		if err != nil {
+			t.Fatalf("%s: %v", encoded, err)
+		}
+		if !reflect.DeepEqual(c.Record, want) {
+			t.Errorf("%s: got %+v, want %+v", encoded, c.Record.Rounds, want.Rounds)
 		}
 	}
 }

@@ -29,7 +29,7 @@ type dequeuedClaim struct {
 }
 
 // recordHeld records that a grant was reported to a client, and checks that the cluster agrees.
-func (s *simulation) recordHeld(c *lease.Command, token lease.Token, valid time.Duration) {
+func (s *simulation) recordHeld(c *lease.Acquire, token lease.Token, valid time.Duration) {
 	if valid <= 0 {
 		return
 	}
@@ -64,7 +64,7 @@ func (s *simulation) recordStop(id lease.ID, names ...string) {
 }
 
 // recordRequest records that a client is about to send an acquire.
-func (s *simulation) recordRequest(c *lease.Command) {
+func (s *simulation) recordRequest(c *lease.Acquire) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.tracefLocked("%.12s asks for %v, attempt %d", c.Lease, c.Names(), uint32(c.AcquireAttemptID))
@@ -74,7 +74,7 @@ func (s *simulation) recordRequest(c *lease.Command) {
 }
 
 // recordResponse records the response to a client's acquire.
-func (s *simulation) recordResponse(c *lease.Command, code lease.Code, err error) {
+func (s *simulation) recordResponse(c *lease.Acquire, code lease.Code, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.tracefLocked("%.12s gets a response for %v: %q, %v", c.Lease, c.Names(), code, err)
@@ -90,15 +90,14 @@ func (s *simulation) recordResponse(c *lease.Command, code lease.Code, err error
 }
 
 // checkApplied checks the guarantees after each applied command. The caller must hold s.mu.
-func (s *simulation) checkApplied(c *lease.Command, r *lease.Result, events []lease.Event) {
-	if c.Op != lease.OpKeepAlive {
-		s.tracefLocked("    log %d: op %d %v %.12s session %d/%d attempt %d: %q standing %d token %d", r.Index, c.Op, c.Names(),
-			c.Lease, c.Session, c.Seq, uint32(c.AcquireAttemptID), r.Code, r.State, r.Token)
+func (s *simulation) checkApplied(c lease.Command, r *lease.Result, events []lease.Event) {
+	if c.Op() != lease.OpKeepAlive {
+		s.tracefLocked("    log %d: %T%+v: %q standing %d token %d", r.Index, c, c, r.Code, r.State, r.Token)
 	}
 	if err := s.state.CheckInvariants(); err != nil {
 		s.fail("%v", err)
 	}
-	if c.Op == lease.OpAcquire && r.Code == lease.OK {
+	if c, ok := c.(*lease.Acquire); ok && r.Code == lease.OK {
 		s.accepted[uint32(c.AcquireAttemptID)] = true
 	}
 	for i := range events {
@@ -124,7 +123,7 @@ func (s *simulation) checkFinalState() {
 	s.healed = true
 	s.mu.Unlock()
 	time.Sleep(time.Minute)
-	s.apply(&lease.Command{Op: lease.OpOpenSession}) // cluster time advances only with a command
+	s.apply(&lease.OpenSession{}) // cluster time advances only with a command
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if n := s.state.Counts(); n.Leases > 0 || n.Waiters > 0 {

@@ -16,8 +16,8 @@ var errConnLost = errors.New("the connection was lost")
 
 // Propose sends a command once and injects a fault into one command in three.
 func (l faultyLink) Propose(cluster string, p *replica.Proposal, _ replica.QueueOptions) error {
-	var c lease.Command
-	if err := lease.DecodeMessage(p.Command, &c); err != nil {
+	c, err := lease.DecodeCommand(p.Command)
+	if err != nil {
 		return err
 	}
 	p.TryTakeOwnership()
@@ -27,7 +27,7 @@ func (l faultyLink) Propose(cluster string, p *replica.Proposal, _ replica.Queue
 
 func (l faultyLink) deliver(cluster string, sent lease.Command) (lease.Result, error) {
 	requestDelay, responseDelay, lost := 5*time.Millisecond, 5*time.Millisecond, false
-	if sent.Op == lease.OpEndWait { // so that grants and forced releases often overtake it
+	if sent.Op() == lease.OpEndWait { // so that grants and forced releases often overtake it
 		requestDelay = 5 * time.Second
 	}
 	switch l.drawFault() {
@@ -48,7 +48,7 @@ func (l faultyLink) deliver(cluster string, sent lease.Command) (lease.Result, e
 		responseDelay = 3 * time.Second
 	}
 	time.Sleep(l.upTo(requestDelay))
-	res, err := l.fakeCluster.propose(cluster, &sent)
+	res, err := l.fakeCluster.propose(cluster, sent)
 	time.Sleep(l.upTo(responseDelay))
 	if lost {
 		return lease.Result{}, errConnLost
@@ -80,7 +80,7 @@ func (l faultyLink) Watch(w replica.Watch, c Consistency, notify func(replica.No
 
 func (l faultyLink) sendLate(cluster string, c lease.Command, delay time.Duration) {
 	time.Sleep(l.upTo(delay))
-	_, _ = l.fakeCluster.propose(cluster, &c)
+	_, _ = l.fakeCluster.propose(cluster, c)
 }
 
 // drawFault picks the fault for a command. Numbers that deliver has no case for mean no fault.

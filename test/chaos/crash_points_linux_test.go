@@ -126,7 +126,7 @@ func readDiskState(t *testing.T, dir string) diskState {
 				t.Fatal(err)
 			}
 			for _, c := range entry.Commands {
-				if c.Op == lease.OpConfigure {
+				if c, ok := c.(*lease.Configure); ok {
 					o.tokenFloor = max(o.tokenFloor, c.MinToken)
 				}
 			}

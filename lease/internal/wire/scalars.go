@@ -68,6 +68,15 @@ func OptionalInt[T ~int64](c *Codec, n Number, v **T) {
 	}
 }
 
+// OptionalString is like [String] for a pointer. A pointer to the empty string is distinct from nil.
+func OptionalString(c *Codec, n Number, v **string) {
+	if c.at(n) {
+		*v = new(c.readString(n))
+	} else if *v != nil {
+		c.writeString(n, **v)
+	}
+}
+
 // RequiredUint is like [Uint] for a field that is present even if it is zero. Input without it is corrupt.
 func RequiredUint[T Unsigned](c *Codec, n Number, v *T) {
 	switch {

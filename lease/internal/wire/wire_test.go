@@ -19,6 +19,7 @@ type sample struct {
 	nested   leaf
 	pointer  *leaf
 	list     []leaf
+	note     *string
 	names    []string
 }
 
@@ -30,6 +31,7 @@ func (s *sample) fields(c *Codec) {
 	Struct(c, 5, func() { s.nested.fields(c) })
 	Pointer(c, 6, &s.pointer, func(l *leaf) { l.fields(c) })
 	List(c, 7, &s.list, func(l *leaf) { l.fields(c) })
+	OptionalString(c, 9, &s.note)
 	Strings(c, 16, &s.names)
 }
 
@@ -53,6 +55,8 @@ func TestCodec_UsesProtobufWireFormat(t *testing.T) {
 		"\x20\x00\x32\x00":             {optional: new(uint8), pointer: &leaf{}},
 		"\x2a\x80\x01\x0a\x7e" + long:  {nested: leaf{long}},
 		"\x3a\x00\x3a\x03\x0a\x01\xff": {list: []leaf{{}, {"\xff"}}},
+		"\x4a\x00":                     {note: new("")},
+		"\x4a\x01a":                    {note: new("a")},
 		"\x82\x01\x00\x82\x01\x01a":    {names: []string{"", "a"}},
 	} {
 		if got := encode(s); got != want {

@@ -22,7 +22,7 @@ func newQuorumLostDir(t *testing.T) (dir string) {
 		three.Servers = append(three.Servers, raft.Server{ID: raft.ServerID(id), Address: raft.ServerAddress(id)})
 	}
 	settings := lease.DefaultSettings()
-	boot := lease.Entry{Term: 2, Commands: []lease.Command{{Op: lease.OpConfigure, MinToken: 1000, Settings: &settings}}}
+	boot := lease.Entry{Term: 2, Commands: []lease.Command{&lease.Configure{Settings: &settings, MinToken: 1000}}}
 	must(t, stable.SetUint64([]byte("CurrentTerm"), 2), logs.StoreLogs([]*raft.Log{
 		{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(three)},
 		{Index: 2, Term: 2, Type: raft.LogCommand, Data: lease.AppendEntry(nil, &boot)},

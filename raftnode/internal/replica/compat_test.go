@@ -12,9 +12,14 @@ import (
 	"github.com/sidelock/sidelock/lease"
 )
 
+// newerCommand is a command whose operation this release does not know.
+type newerCommand struct{ lease.KeepAlive }
+
+func (*newerCommand) Op() lease.Op { return 200 }
+
 // newerReleaseData returns a snapshot and a log entry such as a newer release might write.
 func newerReleaseData() (snapshot, entry []byte) {
-	e := lease.Entry{Term: 1, Commands: []lease.Command{{Op: 200}}}
+	e := lease.Entry{Term: 1, Commands: []lease.Command{&newerCommand{}}}
 	return []byte("sidelock-state\x00\xff and more"), lease.AppendEntry(nil, &e)
 }
 

@@ -34,7 +34,11 @@ func TestSnapshotPolicy_ManySmallCommands_TriggersOneSnapshot(t *testing.T) {
 	for _, rows := range []int{0, 1_000_000} {
 		var r snapshotPolicy
 		r.reset(rows)
-		renewals := lease.Entry{Commands: []lease.Command{{Op: lease.OpKeepAlive, Renewals: make([]lease.Renewal, 999)}, {}}}
+		renewals := lease.Entry{Commands: []lease.Command{
+			&lease.KeepAlive{Renewals: make([]lease.Renewal, 600)},
+			&lease.Resume{Holds: make([]lease.ResumedHold, 399)},
+			&lease.Renew{},
+		}}
 		var dueAt []int
 		for commands := 1000; commands < 3*(snapshotThresholdCommands+rows); commands += 1000 {
 			if r.recordEntry(1000, countCommands(&renewals)) {
