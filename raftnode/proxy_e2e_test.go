@@ -365,15 +365,18 @@ func TestLargeCluster_Failover_ReconnectsWithoutStorm(t *testing.T) {
 				}
 				old, gone, observer := tc.leader(), proxies[len(proxies)-1], proxies[len(proxies)-2]
 				allowed := 4 // per proxy, plus one for every 50 ms without a leader
+				var electedAt time.Time
 				conns, _, _ := traffic.during(func() {
 					fail(old)
 					gone.crash()
+					electedAt = time.Now()
 					for range 100 {
 						if tc.sleep(50 * time.Millisecond); len(observer.runningNode().peers.View().Nodes) < largeClusterSize-1 {
 							tc.t.Fatal("the new leader dropped the proxies from the view before they could reconnect")
 						}
 						if tc.leader() == nil {
 							allowed++
+							electedAt = time.Now()
 						}
 					}
 				})
@@ -381,7 +384,9 @@ func TestLargeCluster_Failover_ReconnectsWithoutStorm(t *testing.T) {
 				if conns > allowed*len(proxies) {
 					tc.t.Errorf("%d connections for %d proxies", conns, len(proxies))
 				}
-				tc.sleep(5 * time.Second)
+				// The new leader keeps the crashed proxy in its view for 8 s after the election, however long that took. The
+				// next reconciliation (500 ms) drops the proxy, and the next ping (250 ms) brings the view to the others.
+				tc.sleep(9*time.Second - time.Since(electedAt))
 				for _, h := range holds {
 					if state := h.State(); state.ClaimState != lease.ClaimHolding {
 						tc.t.Errorf("a lock was lost: %+v", state)
