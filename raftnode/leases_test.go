@@ -157,3 +157,21 @@ func TestLease_RetryAfterUnknownOutcome_CreatesOneLease(t *testing.T) {
 		}
 	}
 }
+
+// Each request is applied, but its client disconnects before the response arrives. The checker rejects any error other
+// than outcome_unknown (P10), even if another renewal of the same lease could explain the entry in the log.
+func TestRenewAndRelease_ResponseLost_OutcomeIsUnknown(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		c := &testClient{cluster: tc, history: newHistory(), name: "client"}
+		f, claim := tc.follower(), lockClaim("l", "holder")
+		tc.mustAcquire(f, lockCommand("l", "holder", time.Hour, 1))
+		tc.net.Delay(tc.leader().name, f.name, 100*time.Millisecond)
+		renew := &lease.Renew{ClaimRef: claim}
+		for _, cmd := range []lease.Command{renew, renew, &lease.Release{ClaimRef: claim}} {
+			if got := c.sendVia(f, f.runningNode(), cmd, 0, 50*time.Millisecond); got.err == nil {
+				t.Fatalf("the response to the %v arrived: %+v", got.op, got.out)
+			}
+		}
+		c.history.check(t, tc.appliedLog)
+	})
+}
