@@ -34,6 +34,8 @@ func viaEtcd(work string) contender {
 	}}
 }
 
+func viaGateway(work string) contender { return contender{"etcd, `net/http`", viaEtcd(work).measure} }
+
 // comparison is one workload of a table. Its last contender is etcd.
 type comparison struct {
 	title      string

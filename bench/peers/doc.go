@@ -7,6 +7,7 @@
 //	cd bench/peers && go run . -results      # throughput and latency of locks (about 13 minutes)
 //	cd bench/peers && go run . -renewals     # the same for individual renewals (about 3 minutes)
 //	cd bench/peers && go run . -reads        # the same for linearizable reads
+//	cd bench/peers && go run . -gateway      # locks, reads and renewals with plain HTTP for both systems
 //	cd bench/peers && go run . -disks        # locks on ext4 with slow writes; requires root, nbdkit and nbdfuse
 //	cd bench/peers && go run . -standbys     # the cost of an idle election; requires the same
 //	cd bench/peers && go run . -observers    # time until 500 candidates have seen a change
@@ -32,6 +33,7 @@
 //   - fresh: grant a new lease, put if absent, then revoke
 //   - renew: unary keepalives for 10,000 leases
 //   - read: linearizable gets
+//   - gateway-acquire, gateway-renew, gateway-read: the same requests through the JSON gateway
 //   - shared-leader: leader queries for one election with 100 candidates
 //   - observe-leader, observe-value, idle-election: as in the parent directory
 //   - handover: all clients contend for one etcd mutex

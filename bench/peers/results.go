@@ -21,6 +21,7 @@ var reports = []report{
 	{"results", "regenerate the table of lock throughput in bench/RESULTS.md", (*suite).writeLockComparison},
 	{"renewals", "regenerate the table of individual renewals in bench/RESULTS.md", (*suite).writeRenewalComparison},
 	{"reads", "regenerate the table of reads in bench/RESULTS.md", (*suite).writeReadComparison},
+	{"gateway", "regenerate the comparison with etcd's JSON gateway in bench/RESULTS.md", (*suite).writeGatewayComparison},
 	{"disks", "regenerate the table of lock throughput on ext4 in bench/RESULTS.md", (*suite).writeDiskComparison},
 	{"observers", "regenerate the table of an election's observers in bench/RESULTS.md", (*suite).writeObserverReport},
 	{"standbys", "regenerate the table of the cost of an idle election in bench/RESULTS.md", (*suite).writeIdleElectionReport},

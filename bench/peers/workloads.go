@@ -11,14 +11,20 @@ import (
 	"go.etcd.io/etcd/client/v3/concurrency"
 )
 
-const renewLeaseCount = 10000
+// These counts match the default of -leases in the parent directory.
+const (
+	renewLeaseCount = 10000
+	readLockCount   = 10000
+)
 
 type client struct {
 	*clientv3.Client
+	gateway     gatewayClient
 	number      int
 	clientCount int // number of clients; part of the key, to avoid leftovers of earlier runs
 	lease       clientv3.LeaseID
 	leases      []clientv3.LeaseID
+	heldKeys    []string
 	mutex       *concurrency.Mutex
 	next        int
 }
@@ -37,6 +43,10 @@ var workloads = map[string]workload{
 	"read":          {put, readOwnKey},
 	"handover":      {createMutex, lockAndUnlock},
 	"shared-leader": {addCandidates, getLeader},
+
+	"gateway-acquire": {grantLease, acquireViaGateway},
+	"gateway-read":    {acquireAssignedLocks, readViaGateway},
+	"gateway-renew":   {grantManyLeases, renewViaGateway},
 }
 
 func grantLease(ctx context.Context, c *client) error {
