@@ -261,7 +261,11 @@ func TestProxy_Hold_ReportsStateChanges(t *testing.T) {
 
 // The same limits per node hold at both sizes, so the total cost is linear.
 func TestLargeCluster_CostPerNode_IsConstant(t *testing.T) {
-	const maxPongBytes, maxBytesPerChange = 900, 1000
+	const (
+		maxFullPongBytes  = 900
+		maxMeanPongBytes  = maxFullPongBytes / 3    // three of four pongs are only a frame header
+		maxBytesPerChange = 1000 + maxFullPongBytes // a change also replaces an empty pong with a full one
+	)
 	for _, size := range []int{largeClusterSize, 2 * largeClusterSize} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
 			runLargeCluster(t, size, func(tc *testCluster, proxies []*testHost, traffic *peerTraffic) {
@@ -278,8 +282,8 @@ func TestLargeCluster_CostPerNode_IsConstant(t *testing.T) {
 				conns, writes, idleBytes := traffic.during(func() { tc.sleep(seconds * time.Second) })
 				tc.t.Logf("idle: %d connections, %d messages, %d bytes", conns, writes, idleBytes)
 				if pongs := 4 * len(proxies) * seconds; conns > 6 || writes < pongs || writes > pongs+25*seconds ||
-					idleBytes > pongs*maxPongBytes {
-					tc.t.Errorf("want few connections, and about %d messages of at most %d bytes", pongs, maxPongBytes)
+					idleBytes > pongs*maxMeanPongBytes {
+					tc.t.Errorf("want few connections, and about %d messages of at most %d bytes on average", pongs, maxMeanPongBytes)
 				}
 				for path, before := range saved {
 					if now, err := os.Stat(path); err != nil || !os.SameFile(before, now) || !before.ModTime().Equal(now.ModTime()) {
