@@ -296,3 +296,19 @@ func TestJoin_OtherProtocolVersion_DiscoversCluster(t *testing.T) {
 		}
 	})
 }
+
+func TestJoin_FirstLookupReturns_ProbesWithoutSleeping(t *testing.T) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
+		startCluster(t, w, "n_b", "n_c", "n_d")
+		n := w.add("n_a", 3, 3)
+		n.cfg.DiscoverAddresses = func(ctx context.Context) ([]string, []error) {
+			sleep(ctx, ProbeInterval/10)
+			return addrsOf(0), nil
+		}
+		n.start(t)
+		time.Sleep(ProbeInterval / 2)
+		if n.discoveredCluster() == nil {
+			t.Errorf("the node has discovered no cluster: %s", n.waitReason())
+		}
+	})
+}

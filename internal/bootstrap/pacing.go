@@ -64,13 +64,17 @@ func (b *Bootstrapper) probeInterval(self Status, unchanged time.Duration) time.
 }
 
 // waitForNextRound blocks until the next round of probes is due. The node's situation has been unchanged for the given
-// time.
-func (b *Bootstrapper) waitForNextRound(ctx context.Context, unchanged time.Duration) {
+// time. A new node has no address to probe before its first lookup, so a value on firstLookup ends the interval early.
+func (b *Bootstrapper) waitForNextRound(ctx context.Context, unchanged time.Duration, firstLookup <-chan struct{}) {
 	start := time.Now()
 	if b.probedLargeUnion {
 		sleep(ctx, b.probeInterval(b.Status(), unchanged))
 	} else {
-		sleep(ctx, b.probeInterval(Status{JoinOnly: b.cfg.JoinOnly}, unchanged))
+		select {
+		case <-time.After(b.probeInterval(Status{JoinOnly: b.cfg.JoinOnly}, unchanged)):
+		case <-firstLookup:
+		case <-ctx.Done():
+		}
 		b.staggerFirstRound(ctx)
 	}
 	b.followPacer(ctx, start)
