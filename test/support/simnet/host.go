@@ -50,6 +50,9 @@ func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	}
 }
 
+// Resolve returns addr itself, because the simulated network has no DNS.
+func (h *Host) Resolve(_ context.Context, addr string) ([]string, error) { return []string{addr}, nil }
+
 func (h *Host) connect(ctx context.Context, target, addr string) (net.Conn, error) {
 	h.net.mu.Lock()
 	l := h.net.listeners[addr]
