@@ -21,7 +21,7 @@ const root = "../.."
 
 // mutant is a deliberate bug. It replaces the only occurrence of Old in File with New.
 type mutant struct {
-	// Exactly one of these three fields says what the mutant guards.
+	// Exactly one of these three fields names what the mutant guards.
 	Guarantee  int    // a number in docs/concepts/guarantees.md
 	Workaround string // a heading in docs/internals/raft-workarounds.md
 	Design     string // a heading in docs/internals/design.md

@@ -37,7 +37,7 @@ func (h History) Decide(running *Round, req *Request, owner string) Decision {
 
 // A round's name alone does not prove that two requests mean the same run of the same job. A request may therefore
 // also state its schedule and its job, which are stored with the round. It is rejected as a conflict, instead of
-// being allowed or told that its round is done, in these cases:
+// being allowed or reported as done, in these cases:
 //
 //   - Its schedule differs from that of the lock's latest round. Either two jobs share the lock, or the hosts disagree
 //     about the schedule. A request changes the schedule deliberately by naming the previous one.

@@ -26,7 +26,7 @@ func NextAttempt(last *Round, req *Request, owner, viaNode string, startedAt int
 		LastSuccessAt: last.LastSuccessAt,
 		FailingSince:  last.FailingSince,
 	}
-	if req.Rerun { // the time of a manual run says nothing about the scheduler
+	if req.Rerun { // the time of a manual run is unrelated to the scheduler
 		next.StartDelay = 0
 		next.OffSchedule = true
 	}
