@@ -54,6 +54,8 @@ func (m *raftMonitor) maybeCampaign(now time.Time) <-chan time.Time {
 	}
 	m.leaderlessSince = now
 	if m.wouldWinElection(c, downLeader, votesNeeded) && len(m.raftStateChanged) == 0 { // otherwise raft's state has changed
+		m.campaignedAt = time.Now()
+		m.updateTimeouts()
 		m.instance.Transport.StartElection()
 		m.cfg.Log.Info("triggered an election", "lost_leader", m.hooks.NameOf(string(leader)))
 		return nil

@@ -70,6 +70,7 @@ type raftMonitor struct {
 	prewarmedAt          time.Time
 
 	leaderlessSince    time.Time     // start of the wait for a leader while a demotion is pending
+	campaignedAt       time.Time     // start of the last early election
 	campaignBackoff    time.Duration // delay before the next campaign attempt
 	highestPreVoteTerm uint64        // highest term seen in a rejected pre-vote
 }
@@ -95,7 +96,7 @@ func (m *raftMonitor) syncWithRaftState(now time.Time) {
 	term := m.instance.Raft.CurrentTerm()
 	m.updateReverseConnOffers()
 	m.prewarmVoterConns(now)
-	m.updateTimeouts(m.instance.InLeaderState())
+	m.updateTimeouts()
 	if r := m.runningTerm; r != nil && (!leads || r.Term != term || r.termCtx.Err() != nil) {
 		if leads && r.Term == term && r.initFailed.Load() {
 			m.initRetryAt = now.Add(leaderInitBackoff)
@@ -113,17 +114,21 @@ func (m *raftMonitor) syncWithRaftState(now time.Time) {
 // interval between a leader's heartbeats from the leader's own heartbeat timeout. The leader therefore uses a
 // separate, usually longer timeout, so that it sends fewer heartbeats and an idle cluster uses less CPU. Followers
 // keep the normal timeout, and so detect a failure just as quickly.
-func (m *raftMonitor) updateTimeouts(leads bool) {
+func (m *raftMonitor) updateTimeouts() {
 	if _, leader := m.instance.Raft.LeaderWithID(); leader != "" {
 		m.slowestVote.reset() // the backoff ends with the election
 	}
 	heartbeat := m.cfg.Timing.HeartbeatTimeout
-	if leads {
+	if m.instance.InLeaderState() {
 		heartbeat = m.cfg.Timing.LeaderHeartbeatTimeout
 	}
 	m.instance.reloadConfig(m.cfg.Log, func(c *raft.ReloadableConfig) {
 		c.HeartbeatTimeout = heartbeat
 		c.ElectionTimeout = max(m.electionTimeout(), heartbeat) // raft rejects a shorter one
+		// raft reads the timeout once per attempt, after it has stored its own vote. It is lowered before the next attempt.
+		if time.Since(m.campaignedAt) < earlyElectionTimeout-monitorInterval {
+			c.ElectionTimeout = max(c.ElectionTimeout, earlyElectionTimeout)
+		}
 	})
 }
 
