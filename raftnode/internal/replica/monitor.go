@@ -126,7 +126,8 @@ func (m *raftMonitor) updateTimeouts() {
 		c.HeartbeatTimeout = heartbeat
 		c.ElectionTimeout = max(m.electionTimeout(), heartbeat) // raft rejects a shorter one
 		// raft reads the timeout once per attempt, after it has stored its own vote. It is lowered before the next attempt.
-		if time.Since(m.campaignedAt) < earlyElectionTimeout-monitorInterval {
+		// The winner lowers it immediately, because it also limits a leadership transfer.
+		if !m.instance.InLeaderState() && time.Since(m.campaignedAt) < earlyElectionTimeout-monitorInterval {
 			c.ElectionTimeout = max(c.ElectionTimeout, earlyElectionTimeout)
 		}
 	})
