@@ -105,7 +105,7 @@ func TestPartialPartition_FromLeader_RelaysRequests(t *testing.T) {
 // During the partition, the relaying member fails, the Raft leader changes, and the partitioned node restarts.
 func TestPartialPartition_FurtherFaults_KeepsLocks(t *testing.T) {
 	runCluster(t, 5, func(tc *testCluster) {
-		victim := tc.follower()
+		victim, term := tc.follower(), tc.highestTerm()
 		tc.partitionFromLeader(victim)
 		lock := tc.mustOpenHold(victim, lockCommand("l", "holder", 15*time.Second, 1), -1)
 		token := tc.awaitHoldState(lock, lease.ClaimHolding, rerouteTimeout, "a free lock").Token
@@ -135,6 +135,11 @@ func TestPartialPartition_FurtherFaults_KeepsLocks(t *testing.T) {
 			check("its relay has stopped")
 			h.start()
 			tc.awaitReady()
+			// The next fault makes h necessary for the quorum, so raft's backoff between its heartbeats must have expired.
+			check("its former relay has restarted")
+		}
+		if tc.highestTerm() != term {
+			t.Fatal("the failure of a relay caused an election")
 		}
 		tc.transferLeadership()
 		check("another member leads")
@@ -143,6 +148,9 @@ func TestPartialPartition_FurtherFaults_KeepsLocks(t *testing.T) {
 		tc.leader().crash()
 		check("the leader that it does not reach has crashed")
 
+		if tc.leader() == victim {
+			tc.makeLeader(tc.follower())
+		}
 		tc.partitionFromLeader(victim)
 		victim.crash()
 		victim.start()
