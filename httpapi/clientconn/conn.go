@@ -106,16 +106,17 @@ func (l closeTrackingListener) Accept() (net.Conn, error) {
 	// their handshakes can finish.
 	source := limits.SourceOf(socket)
 	l.handshakeTurns.Await(context.Background(), budget.CallerAt(source), 1).Release()
-	secure := &TLSConn{
+	conn := &TLSConn{
 		socket:          c,
 		handshake:       handshakeLimiter{Conn: c},
 		log:             l.log,
 		rejectPlaintext: l.rejectPlaintext,
 		ClientCAs:       l.cert.ClientCAs,
 	}
-	secure.handshake.awaitTurn = func() { l.awaitHandshakeTurn(source) }
-	secure.Conn = tls.Server(&secure.handshake, l.cert.tlsConfig())
-	return secure, nil
+	conn.handshake.awaitTurn = func() { l.awaitHandshakeTurn(source) }
+	conn.secure = tls.Server(&conn.handshake, l.cert.tlsConfig())
+	conn.Conn = conn.secure
+	return conn, nil
 }
 
 // closeTrackingConn is a connection that records how it was closed.

@@ -103,10 +103,12 @@ func (c *Certificate) WrapListener(l net.Listener, log *slog.Logger, rejectPlain
 // by the client. Watching the socket alone would not be enough: if the client has unread data, its kernel resets the
 // connection right after close_notify.
 //
-// net/http performs the handshake of a bare tls.Conn itself and hides any error. With this wrapper, the first Read
-// performs the handshake, within the timeout for the request headers.
+// The first Read performs the handshake, within the timeout for the request headers. TLSConn does not embed tls.Conn,
+// because net/http would then perform the handshake itself, with a timeout of its own, and hide any error. Since Go
+// 1.27, it does so for every connection that has the method HandshakeContext.
 type TLSConn struct {
-	*tls.Conn
+	net.Conn        // secure, with only the methods of the interface
+	secure          *tls.Conn
 	socket          *closeTrackingConn
 	handshake       handshakeLimiter
 	headers         headerLimiter
@@ -122,7 +124,7 @@ type TLSConn struct {
 }
 
 func (c *TLSConn) Read(b []byte) (int, error) {
-	if !c.handshake.done.Load() && c.Handshake() == nil { // the read below repeats an error
+	if !c.handshake.done.Load() && c.secure.Handshake() == nil { // the read below repeats an error
 		c.handshake.done.Store(true)
 	}
 	n, err := c.headers.read(c.Conn, b)
@@ -138,6 +140,13 @@ func (c *TLSConn) Write(b []byte) (int, error) {
 	c.socket.recordFirstErr(err)
 	return n, err
 }
+
+// ConnectionState returns the result of the handshake. net/http sets Request.TLS only if a connection has this method.
+// It calls it before the handshake, so that field has no content.
+func (c *TLSConn) ConnectionState() tls.ConnectionState { return c.secure.ConnectionState() }
+
+// CloseWrite sends close_notify. See [closeTrackingConn.CloseWrite] for when net/http calls it.
+func (c *TLSConn) CloseWrite() error { return c.secure.CloseWrite() }
 
 // reportHandshakeFailure logs a failed handshake. A client that does not speak TLS is probably using plain HTTP, so it
 // receives a plain HTTP error response.
