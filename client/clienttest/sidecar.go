@@ -220,6 +220,9 @@ func (s *Sidecar) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	routes := http.NewServeMux()
 	routes.HandleFunc("POST /v1/pipeline", s.handlePipeline)
+	routes.HandleFunc("POST /v1/pipeline/reads", func(http.ResponseWriter, *http.Request) {
+		panic(http.ErrAbortHandler) // the client falls back to plain reads, and would cut off its request after a 404
+	})
 	routes.HandleFunc("GET /v1/locks/{name}", func(w http.ResponseWriter, r *http.Request) {
 		s.handleBlockingQuery(w, r, s.cluster.lockState)
 	})
@@ -237,6 +240,11 @@ func (s *Sidecar) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			newProblem(http.StatusNotFound, "not_found", "clienttest does not support "+r.Method+" "+r.URL.Path))
 	})
 	routes.ServeHTTP(w, r)
+	// Since Go 1.27, net/http sleeps for 500 ms after a request whose body was cut off, unless the handler aborts. That is
+	// how a pipeline ends, and synctest panics if a test finishes during the sleep.
+	if r.Context().Err() != nil {
+		panic(http.ErrAbortHandler)
+	}
 }
 
 func writeJSON(w http.ResponseWriter, status int, body any) {

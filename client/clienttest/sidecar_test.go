@@ -42,6 +42,27 @@ func TestSidecar_FakeTime_GrantsAndForceReleases(t *testing.T) {
 	})
 }
 
+// synctest panics if a goroutine of the sidecar is still asleep when the test ends.
+func TestSidecar_TestEndsRightAfterRequest_LeavesNoGoroutine(t *testing.T) {
+	for name, request := range map[string]func(context.Context, *client.Client) error{
+		"lock": func(ctx context.Context, c *client.Client) error { return bill(ctx, c, "order-17", 0) },
+		"frequent reads": func(ctx context.Context, c *client.Client) (err error) {
+			for i := 0; i < 100 && err == nil; i++ {
+				_, err = c.GetElection(ctx, "indexer")
+			}
+			return err
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				if err := request(t.Context(), clienttest.New(t).Client()); err != nil {
+					t.Error(err)
+				}
+			})
+		})
+	}
+}
+
 func TestSidecar_Hangs_LockExpiresForClientAndCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := clienttest.New(t)

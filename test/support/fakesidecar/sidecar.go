@@ -74,6 +74,7 @@ func newSidecar(t *testing.T) *Sidecar {
 	}
 	s.Server = &http.Server{Handler: s}
 	go func() { _ = s.Server.Serve(s) }()
+	t.Cleanup(func() { time.Sleep(time.Second) }) // net/http lingers after a request whose body was cut off
 	t.Cleanup(func() {
 		_ = s.Server.Close()
 		s.mu.Lock()
