@@ -4,11 +4,13 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"io"
 	"net/http"
 	"net/url"
 	"reflect"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/sidelock/sidelock/api"
@@ -131,6 +133,25 @@ func TestDo_Writer_GetsStreamAsItArrives(t *testing.T) {
 			t.Errorf("a stream that broke: %v", err)
 		}
 		s.ExpectNoRequest()
+	})
+}
+
+func TestDo_WriterFails_ClosesStreamImmediately(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		r, w := io.Pipe()
+		done := make(chan error, 1)
+		go func() { done <- s.newClient().Do(background, http.MethodPost, "/v1/locks/a/hold", nil, w) }()
+		stream := s.Expect("POST /v1/locks/a/hold")
+		stream.Send("1\n")
+		synctest.Wait()
+		_ = r.Close()
+		if err := <-done; !errors.Is(err, io.ErrClosedPipe) {
+			t.Errorf("got %v, want the writer's error", err)
+		}
+		synctest.Wait()
+		if stream.HTTPRequest.Context().Err() == nil {
+			t.Error("the stream is still open")
+		}
 	})
 }
 
