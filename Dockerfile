@@ -52,7 +52,7 @@ ARG BUILDPLATFORM
 ARG REQUIRED_FILE=${BUILDPLATFORM:+sidelock}
 COPY ${REQUIRED_FILE:-go.mo[d]} sideloc[k] /
 
-FROM golang:1.26 AS build
+FROM golang:1.27 AS build
 ARG VERSION=devel
 ARG COMMIT=
 WORKDIR /src

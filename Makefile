@@ -86,6 +86,7 @@ bench: ## benchmark a local three-node cluster; see bench/RESULTS.md
 	go run ./bench
 
 release: ## build archives, packages, images, an SBOM and checksums in dist/, and test them
+	bash .ci/vulncheck --release
 	VERSION=$(VERSION) COMMIT=$(COMMIT) bash tools/release.sh
 	bash tools/try.sh
 	@ls -sh1 dist

@@ -6,7 +6,7 @@ on:
     branches: [main]
   pull_request:
   schedule:
-    - cron: "17 3 * * 1" # new vulnerabilities can affect unchanged code
+    - cron: "17 3 * * 1" # new vulnerabilities and releases of Go can affect unchanged code
 
 permissions:
   contents: read
@@ -31,3 +31,17 @@ jobs:
           cache-dependency-path: "**/go.sum"
       # The script needs root to install packages and to create namespaces.
       - run: sudo -E env "PATH=$PATH" bash .ci/run
+
+  # A new release of Go can change the behavior of the standard library, whatever version go.mod names.
+  newest-go:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version: stable
+          check-latest: true
+      - run: go test ./...

@@ -27,10 +27,11 @@ jobs:
       # The wheel and the jar depend on the versions of setuptools and javac, and users verify a release on Debian 12.
       - run: |
           docker run --rm --pull always -v "$PWD:/src" -w /src \
-            -e VERSION="$GITHUB_REF_NAME" -e COMMIT="$(git rev-parse HEAD)" golang:1.26-bookworm bash -ec '
+            -e VERSION="$GITHUB_REF_NAME" -e COMMIT="$(git rev-parse HEAD)" golang:1.27-bookworm bash -ec '
               apt-get -qq update
               apt-get -qq install --no-install-recommends openjdk-17-jdk-headless python3-setuptools python3-wheel
               git config --global --add safe.directory /src
+              bash .ci/vulncheck --release
               bash tools/release.sh'
       - run: sudo bash tools/try.sh
       - uses: actions/upload-artifact@v4

@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	goversion "go/version"
 	"io"
 	"io/fs"
 	"os"
@@ -144,8 +145,22 @@ func (l *layer) write(h *tar.Header, content io.Reader) {
 	}
 }
 
-// releaseEnv has the Dockerfile's build settings.
-var releaseEnv = []string{"CGO_ENABLED=0", "GOFLAGS=-trimpath -buildvcs=false -tags=nomsgpack"}
+// releaseGo returns the version of Go that builds releases, such as "go1.27.3".
+func releaseGo(t *testing.T) string {
+	t.Helper()
+	return mustRun(t, "tail", "-n", "1", "../../.ci/go-versions")
+}
+
+// runReleaseGo runs the go command in dir, with the version and the settings of the Dockerfile.
+func runReleaseGo(t *testing.T, dir string, args ...string) string {
+	t.Helper()
+	env := []string{"GOTOOLCHAIN=" + releaseGo(t), "CGO_ENABLED=0", "GOFLAGS=-trimpath -buildvcs=false -tags=nomsgpack"}
+	out, err := runCommand(t, dir, env, "go", args...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return strings.TrimSpace(out)
+}
 
 // sourceFiles returns the paths of the files that a build of the program in dir reads, including the standard library.
 // The tests leave out the dependencies' other files, because the engine compares all files after each build step.
@@ -156,10 +171,7 @@ func sourceFiles(t *testing.T, dir string) map[string]bool {
 		format += "{{range ." + list + "}}{{$.Dir}}/{{.}}\n{{end}}"
 	}
 	// The assembly files of the runtime include headers of runtime/cgo.
-	out, err := runCommand(t, dir, releaseEnv, "go", "list", "-deps", "-f", format, ".", "runtime/cgo")
-	if err != nil {
-		t.Fatal(err)
-	}
+	out := runReleaseGo(t, dir, "list", "-deps", "-f", format, ".", "runtime/cgo")
 	files := map[string]bool{}
 	for line := range strings.Lines(out) {
 		files[strings.TrimSpace(line)] = true
@@ -170,10 +182,11 @@ func sourceFiles(t *testing.T, dir string) map[string]bool {
 // ensureGoImage provides the image that the Dockerfile's build stage uses.
 func ensureGoImage(t *testing.T) {
 	t.Helper()
-	ensureBaseImage(t, "golang:1.26", []string{"ENV PATH=/usr/local/go/bin",
+	tag := strings.TrimPrefix(goversion.Lang(releaseGo(t)), "go")
+	ensureBaseImage(t, "golang:"+tag, []string{"ENV PATH=/usr/local/go/bin",
 		"ENV HOME=/root GOPATH=/go GOCACHE=/go/cache GOTOOLCHAIN=local"}, func(l *layer) {
 		l.addDir("/tmp", 0o1777)
-		root := strings.TrimSpace(mustRun(t, "go", "env", "GOROOT"))
+		root := runReleaseGo(t, "", "env", "GOROOT")
 		files := sourceFiles(t, "../..")
 		for _, pattern := range []string{"VERSION", "go.env", "bin/go", "src/go.mod", "src/vendor/modules.txt",
 			"pkg/include/*", "pkg/tool/*/asm", "pkg/tool/*/compile", "pkg/tool/*/link"} {
@@ -195,10 +208,7 @@ func ensureGoImage(t *testing.T) {
 // to the layer as its Go build cache. Otherwise every run would compile them again in the container.
 func addBuildCache(t *testing.T, l *layer) {
 	t.Helper()
-	packages, err := runCommand(t, "../..", releaseEnv, "go", "list", "-export", "-deps", "-f", "{{.Export}}", ".")
-	if err != nil {
-		t.Fatal(err)
-	}
+	packages := runReleaseGo(t, "../..", "list", "-export", "-deps", "-f", "{{.Export}}", ".")
 	cache := mustRun(t, "go", "env", "GOCACHE")
 	add := func(path string) { l.addFile(path, "/go/cache"+strings.TrimPrefix(path, cache)) }
 	outputs := map[string]bool{}
