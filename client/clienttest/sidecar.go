@@ -98,8 +98,12 @@ func (cl *cluster) shutdown() {
 	for _, s := range sidecars {
 		s.Start()
 	}
-	if hadOutage && isFakeClock() {
+	switch {
+	case !isFakeClock():
+	case hadOutage:
 		time.Sleep(releaseRetryTimeout)
+	default:
+		time.Sleep(time.Nanosecond) // like synctest.Wait; a canceled acquire releases its lease in the background
 	}
 	for _, s := range sidecars {
 		_ = s.server.Close()
@@ -220,8 +224,9 @@ func (s *Sidecar) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	routes := http.NewServeMux()
 	routes.HandleFunc("POST /v1/pipeline", s.handlePipeline)
-	routes.HandleFunc("POST /v1/pipeline/reads", func(http.ResponseWriter, *http.Request) {
-		panic(http.ErrAbortHandler) // the client falls back to plain reads, and would cut off its request after a 404
+	routes.HandleFunc("POST /v1/pipeline/reads", func(w http.ResponseWriter, r *http.Request) {
+		abortIfServed(r) // the client falls back to plain reads, and would cut off its request after a response
+		http.NotFound(w, r)
 	})
 	routes.HandleFunc("GET /v1/locks/{name}", func(w http.ResponseWriter, r *http.Request) {
 		s.handleBlockingQuery(w, r, s.cluster.lockState)
@@ -240,9 +245,17 @@ func (s *Sidecar) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			newProblem(http.StatusNotFound, "not_found", "clienttest does not support "+r.Method+" "+r.URL.Path))
 	})
 	routes.ServeHTTP(w, r)
-	// Since Go 1.27, net/http sleeps for 500 ms after a request whose body was cut off, unless the handler aborts. That is
-	// how a pipeline ends, and synctest panics if a test finishes during the sleep.
 	if r.Context().Err() != nil {
+		abortIfServed(r)
+	}
+}
+
+// abortIfServed aborts the handler, unless it was called without an [http.Server], which would recover from that.
+//
+// Since Go 1.27, the server sleeps for 500 ms after a request whose body was cut off, unless the handler aborts. That is
+// how a pipeline ends, and synctest panics if a test finishes during the sleep.
+func abortIfServed(r *http.Request) {
+	if r.Context().Value(http.ServerContextKey) != nil {
 		panic(http.ErrAbortHandler)
 	}
 }
