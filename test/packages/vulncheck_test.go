@@ -35,11 +35,9 @@ func TestVulncheck_Advisory_FailsOrWarns(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			program, db := newVulncheckProgram(t), t.TempDir()
-			writeFile(t, db, "GO-9999-0001.json", `{"id": "GO-9999-0001", "modified": "2026-01-01T00:00:00Z",
-				"database_specific": {}, "affected": [`+strings.Join(tt.affected, ",")+`]}`)
-			wantVulncheck(t, program, tt.ci, tt.inCI, "-db", "file://"+db)
-			wantVulncheck(t, program, tt.release, tt.whenRelease, "--release", "-db", "file://"+db)
+			program, db := newVulncheckProgram(t), writeAdvisory(t, tt.affected...)
+			wantVulncheck(t, program, tt.ci, tt.inCI, "-db", db)
+			wantVulncheck(t, program, tt.release, tt.whenRelease, "--release", "-db", db)
 		})
 	}
 }
@@ -55,11 +53,28 @@ func TestVulncheck_DatabaseUnreachable_UsesSnapshot(t *testing.T) {
 	wantVulncheck(t, newVulncheckProgram(t), true, "using its snapshot of 20", "-db", db.URL)
 }
 
+func TestVulncheck_UnusualGoVersion_DoesNotPassUnchecked(t *testing.T) {
+	program, db := newVulncheckProgram(t), writeAdvisory(t, affected("stdlib", "strings", "ToUpper", "1.99.1"))
+	for version, want := range map[string]string{"devel": "released version"} {
+		t.Setenv("GOVERSION", version)
+		wantVulncheck(t, program, false, want, "--release", "-db", db)
+	}
+}
+
 func TestVulncheck_ScanFails_Fails(t *testing.T) {
 	t.Parallel()
 	program := newVulncheckProgram(t)
 	writeFile(t, program, "broken.go", "package main\n\nvar _ = undeclared\n")
 	wantVulncheck(t, program, false, "undeclared")
+}
+
+// writeAdvisory returns the URL of a database with one advisory.
+func writeAdvisory(t *testing.T, affected ...string) string {
+	t.Helper()
+	dir := t.TempDir()
+	writeFile(t, dir, "GO-9999-0001.json", `{"id": "GO-9999-0001", "modified": "2026-01-01T00:00:00Z",
+		"database_specific": {}, "affected": [`+strings.Join(affected, ",")+`]}`)
+	return "file://" + dir
 }
 
 // affected returns the part of an OSV advisory that names one function.
