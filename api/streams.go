@@ -12,7 +12,7 @@ type HoldEvent struct {
 	Lease    string        `json:"lease,omitzero"`
 	Token    uint64        `json:"token,omitzero"`
 	TTL      Milliseconds  `json:"ttl_ms,omitzero"`
-	At       *Milliseconds `json:"at_ms,omitzero"`        // time from the request to this event
+	At       *Milliseconds `json:"at_ms,omitzero"`        // time from the request to this event, less 0.1%
 	ValidFor *Milliseconds `json:"valid_for_ms,omitzero"` // measured from At; never set for a waiter
 	Reason   string        `json:"reason,omitzero"`
 	Message  string        `json:"message,omitzero"`
