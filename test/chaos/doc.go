@@ -8,6 +8,7 @@
 //     partition.
 //   - The effect of a single fault on streams: application, holds, hold_jeopardy, retry, slow_client, blackhole,
 //     force_release, long_poll.
+//   - The first deadline of a plain HTTP client that has waited: long_wait.
 //   - Sequences of faults: fifo (queue order) and events (event delivery).
 //   - Adding, removing, moving and replacing members: membership_*.
 //   - The transcripts in docs/guides/http-api.md: docs, transcript.

@@ -26,6 +26,12 @@ type observedGrant struct {
 	earliestExpiry time.Time // send time of the last acknowledged renewal, plus the TTL
 	latestExpiry   time.Time // response time of the last renewal, plus the TTL; expiry may lag slightly
 	released       bool
+
+	// These fields are set only for plain requests.
+	ttl     time.Duration
+	waited  time.Duration // how long the request that returned the grant took
+	renewed bool          // a renewal was sent
+	started bool          // the client has started to work
 }
 
 // observedRead is a linearizable read, or a health check in which a sidecar reported that one of its own candidates
@@ -48,6 +54,7 @@ type clientHistory struct {
 	register            map[string]*observedGrant
 	fencedWrites        int // writes after the deadline that the register rejected
 	resumed, warned     int // streams resumed on another sidecar; jeopardy frames received
+	longWaits           int // plain clients that started to work without a renewal after a wait longer than their TTL
 	violations          []string
 }
 

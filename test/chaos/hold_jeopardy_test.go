@@ -59,7 +59,7 @@ func (h *leaderHealthPoller) wantNoOverlap(t *testing.T, election string, from t
 		case a.Status == http.StatusServiceUnavailable && a.Body.Code == "not_leader":
 		case a.Status != http.StatusOK:
 			t.Errorf("%s", a)
-		case a.SentAt.Add(time.Duration(a.Body.ValidFor) * time.Millisecond).After(from): // also catches requests sent after from
+		case a.SafeDeadline().After(from): // also catches requests sent after from
 			t.Errorf("%s: asked %s before another led: %s", election, from.Sub(a.SentAt), a)
 		default:
 			everPassed = true

@@ -90,7 +90,7 @@ func wantFrame(t testing.TB, s *testcluster.Stream, event string) testcluster.Fr
 }
 
 // lastDeadline returns the deadline established by the last renewal. All frames after that renewal refer to the same
-// instant.
+// instant, apart from the 0.1% that at_ms deducts from the time between them.
 func lastDeadline(frames []testcluster.Frame) (last time.Time) {
 	for _, f := range frames {
 		if f.ValidFor == 0 {

@@ -80,11 +80,12 @@ func runRandomFaults(t *testing.T, size int) {
 	t.Logf(
 		"%d ops (%d ok/%d failed/%d unknown), %d grants, %d handovers, %d faults of %d kinds, %d leader changes, %d violations; "+
 			"%d stale holders rejected by the register, %d reads; worst unavailability %s, worst late expiry %s; "+
-			"%d grants by streams, of which %d were resumed, %d in elections, %d warnings of jeopardy",
+			"%d grants by streams, of which %d were resumed, %d in elections, %d warnings of jeopardy; "+
+			"%d starts without a renewal after a wait longer than the TTL",
 		h.ok+h.failed+h.unknown, h.ok, h.failed, h.unknown, len(h.grants), handovers, f.total(), len(f.counts), changes,
 		len(h.violations),
 		h.fencedWrites, len(h.reads), h.worstGap.Round(time.Millisecond), latest.Round(time.Millisecond),
-		streams, h.resumed, elections, h.warned)
+		streams, h.resumed, elections, h.warned, h.longWaits)
 	for _, v := range h.violations[:min(20, len(h.violations))] {
 		t.Error(v)
 	}

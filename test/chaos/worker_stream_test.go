@@ -13,8 +13,8 @@ import (
 
 // runStream holds a resource with a stream. If the connection breaks, the client either resumes on another sidecar or
 // gives up.
-func (w *worker) runStream(ctx context.Context, name string) {
-	g, ttl, wait, pairs := w.newAttempt(name)
+func (w *worker) runStream(ctx context.Context, name string, ttl, wait time.Duration) {
+	g, pairs := w.newAttempt(name, ttl)
 	g.streamed = true
 	s := w.openHold(g, append(pairs, "wait", wait.String())...)
 	defer func() { s.Close() }()

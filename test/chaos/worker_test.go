@@ -26,6 +26,9 @@ const (
 
 // worker is one client of a randomized run. It acquires locks and campaigns in elections, using plain requests or
 // streams. It then works, renews, and either releases, abandons or overstays the grant.
+//
+// With plain requests, it follows the four rules for every client in docs/guides/http-api.md and no others, so the
+// history checks that they suffice. It examines tokens and other statuses only to report violations.
 type worker struct {
 	id      int
 	rng     *mathrand.Rand
@@ -39,11 +42,12 @@ func (w *worker) run(ctx context.Context) {
 		if w.rng.IntN(4) == 0 {
 			w.readResource()
 		}
+		ttl, wait := w.randomTTLAndWait()
 		switch name := w.randomResource(); w.rng.IntN(4) {
 		case 0:
-			w.runStream(ctx, name)
+			w.runStream(ctx, name, ttl, wait)
 		default:
-			if g := w.acquire(name); g != nil {
+			if g := w.acquire(name, ttl, wait); g != nil && w.startWork(ctx, g) {
 				w.hold(ctx, g)
 			}
 		}
@@ -122,19 +126,24 @@ func isOutcomeUnknown(a testcluster.Response) bool {
 
 func isConnRefused(a testcluster.Response) bool { return errors.Is(a.Err, syscall.ECONNREFUSED) }
 
-// newAttempt chooses the parameters of an acquire request at random.
-func (w *worker) newAttempt(name string) (g *observedGrant, ttl, wait time.Duration, pairs []string) {
-	g = &observedGrant{name: name, lease: rand.Text(), client: w.id, requestedAt: time.Now()}
+// randomTTLAndWait chooses the durations of an acquire request. About half of the waits are longer than the TTL.
+func (w *worker) randomTTLAndWait() (ttl, wait time.Duration) {
 	ttl = w.randomDuration(time.Second, 3*time.Second)
 	if w.rng.IntN(2) == 0 {
-		wait = w.randomDuration(100*time.Millisecond, 3*time.Second)
+		wait = w.randomDuration(100*time.Millisecond, 2*ttl)
 	}
-	return g, ttl, wait, []string{"lease", g.lease, "ttl", ttl.String(), "owner", fmt.Sprint("client-", w.id)}
+	return ttl, wait
+}
+
+// newAttempt returns the record and the parameters of an acquire request with a new lease.
+func (w *worker) newAttempt(name string, ttl time.Duration) (g *observedGrant, pairs []string) {
+	g = &observedGrant{name: name, lease: rand.Text(), client: w.id, requestedAt: time.Now()}
+	return g, []string{"lease", g.lease, "ttl", ttl.String(), "owner", fmt.Sprint("client-", w.id)}
 }
 
 // acquire returns the grant, or nil if the resource was not acquired. It retries a request whose outcome is unknown.
-func (w *worker) acquire(name string) *observedGrant {
-	g, ttl, wait, pairs := w.newAttempt(name)
+func (w *worker) acquire(name string, ttl, wait time.Duration) *observedGrant {
+	g, pairs := w.newAttempt(name, ttl)
 	path, first := "/v1/"+g.name, pairs
 	if !isElection(name) {
 		first = append(slices.Clone(pairs), "wait", wait.String())
@@ -152,27 +161,24 @@ func (w *worker) acquire(name string) *observedGrant {
 		return nil
 	}
 	g.token, g.index, g.grantedAt = a.Body.Token, a.Index(), a.ReceivedAt
-	g.safeUntil = a.SentAt.Add(time.Duration(a.Body.ValidFor) * time.Millisecond)
+	g.ttl, g.waited, g.safeUntil = ttl, a.ReceivedAt.Sub(a.SentAt), a.SafeDeadline()
 	g.latestExpiry, g.earliestExpiry = a.ReceivedAt.Add(ttl), a.SentAt.Add(ttl)
+	if g.safeUntil.After(g.earliestExpiry) { // the request has waited
+		g.earliestExpiry = g.safeUntil
+	}
 	w.h.mu.Lock()
 	w.h.grants = append(w.h.grants, g)
 	w.h.mu.Unlock()
-	if wait > 0 {
-		// The response may have been delayed by a paused sidecar, so a waiter renews before it starts working.
-		w.renew(g)
-	}
 	return g
 }
 
 // awaitLeadership waits for a candidate to be elected, and withdraws it if the wait times out.
 func (w *worker) awaitLeadership(g *observedGrant, wait time.Duration) (a testcluster.Response) {
 	for end := time.Now().Add(wait); ; {
-		a = w.send(time.Second+requestTimeout, "PUT", "/v1/"+g.name, "lease", g.lease, "wait",
-			min(wait, 500*time.Millisecond).String())
+		left := max(time.Until(end).Round(time.Millisecond), time.Millisecond)
+		a = w.send(left+requestTimeout, "PUT", "/v1/"+g.name, "lease", g.lease, "wait", left.String())
 		switch {
-		case a.Status == 200 && a.Body.State == "leading":
-			return a
-		case a.Status == 409 || a.Status == 410:
+		case a.Status == 200 && a.Body.Token != 0, a.Status == 410:
 			return a
 		case time.Now().After(end):
 			w.sendWithRetry("DELETE", "/v1/"+g.name, "lease", g.lease)
@@ -181,45 +187,68 @@ func (w *worker) awaitLeadership(g *observedGrant, wait time.Duration) (a testcl
 	}
 }
 
-// renew renews a grant. Losing the grant before its safe deadline is a violation.
+// renew renews a grant, and returns false if the response says that it is lost. Losing the grant before its safe
+// deadline is a violation.
 func (w *worker) renew(g *observedGrant) (held bool) {
 	a := w.send(requestTimeout, "PUT", "/v1/"+g.name, "lease", g.lease)
 	w.h.mu.Lock()
 	defer w.h.mu.Unlock()
+	g.renewed = true
 	switch {
 	case a.Status == 200:
 		if a.Body.Token != g.token {
 			w.h.addViolation("%s: a renewal changed token %d to %d", g.name, g.token, a.Body.Token)
 		}
-		g.safeUntil = a.SentAt.Add(time.Duration(a.Body.ValidFor) * time.Millisecond)
+		if !g.started || a.ReceivedAt.Before(g.safeUntil) { // a deadline that passes during the work is final
+			g.safeUntil = a.SafeDeadline()
+		}
 		ttl := time.Duration(a.Body.TTL) * time.Millisecond
 		g.latestExpiry, g.earliestExpiry = a.ReceivedAt.Add(ttl), a.SentAt.Add(ttl)
-		return true
 	case a.Status == 409 || a.Status == 410:
 		if a.ReceivedAt.Before(g.safeUntil) {
 			w.h.addViolation("%s: token %d was lost %s before its safe deadline: %s", g.name, g.token, g.safeUntil.Sub(a.ReceivedAt), a)
 		}
-		return false
 	case isOutcomeUnknown(a):
 		// The renewal may have succeeded, so the client has no upper bound for the expiry.
 		g.latestExpiry = a.ReceivedAt.Add(time.Hour)
 	}
-	return true
+	return a.Status != 410
 }
 
-// hold simulates work while holding a grant.
-func (w *worker) hold(ctx context.Context, g *observedGrant) {
-	for range w.rng.IntN(4) {
-		w.h.fencedWrite(g)
-		sleep(ctx, w.randomDuration(time.Millisecond, 150*time.Millisecond))
-		if !w.renew(g) {
-			return
+// startWork makes the first write under a grant, and reports whether it did. It renews first only if less than a third
+// of the TTL is left.
+func (w *worker) startWork(ctx context.Context, g *observedGrant) bool {
+	for time.Until(g.safeUntil) < g.ttl/3 {
+		if g.renewed {
+			sleep(ctx, w.randomDuration(20*time.Millisecond, 100*time.Millisecond))
+		}
+		if ctx.Err() != nil || !w.renew(g) {
+			return false
 		}
 	}
 	w.h.fencedWrite(g)
+	w.h.mu.Lock()
+	defer w.h.mu.Unlock()
+	g.started = true
+	if g.waited > g.ttl && !g.renewed {
+		w.h.longWaits++
+	}
+	return true
+}
+
+// hold continues the work until it is done, the grant is lost, or the deadline passes. It renews after each step, which
+// is more than three times per TTL.
+func (w *worker) hold(ctx context.Context, g *observedGrant) {
+	for range w.rng.IntN(4) {
+		sleep(ctx, w.randomDuration(time.Millisecond, 150*time.Millisecond))
+		if !w.renew(g) || !time.Now().Before(g.safeUntil) {
+			return
+		}
+		w.h.fencedWrite(g)
+	}
 	switch w.rng.IntN(10) {
 	case 0, 1: // abandon the grant without releasing it
-	case 2: // stall, and write again after the deadline
+	case 2: // pause between checking the deadline and writing, so that only the token protects the write
 		sleep(ctx, time.Until(g.safeUntil)+w.randomDuration(0, 1500*time.Millisecond))
 		w.h.fencedWrite(g)
 	default:

@@ -148,7 +148,13 @@ func watchGrant(ctx context.Context, grant libraryGrant) error {
 type plainGrant struct {
 	Lease    string           `json:"lease"`
 	Token    uint64           `json:"token"`
+	At       api.Milliseconds `json:"at_ms"`
 	ValidFor api.Milliseconds `json:"valid_for_ms"`
+}
+
+// deadline returns the deadline that the response to a request sets, given when that request was sent.
+func (g plainGrant) deadline(sent time.Time) time.Time {
+	return sent.Add(g.At.Duration() + g.ValidFor.Duration())
 }
 
 // acquirePlain acquires a grant as a script with curl does. Its holder renews on a fixed schedule, without retries.
@@ -159,7 +165,7 @@ func (s Sidecar) acquirePlain(t *testing.T, path string) holder {
 	if err := s.request(t.Context(), http.MethodPost, path, "", &first); err != nil {
 		t.Fatalf("%s: %v", s.Name, err)
 	}
-	deadline := sent.Add(first.ValidFor.Duration())
+	deadline := first.deadline(sent)
 	return func(ctx context.Context) error {
 		for ctx.Err() == nil {
 			sleep(ctx, time.Until(sent.Add(renewInterval)))
@@ -174,7 +180,7 @@ func (s Sidecar) acquirePlain(t *testing.T, path string) holder {
 			case renewed.Token != first.Token:
 				return fmt.Errorf("lost %s: the token changed from %d to %d", path, first.Token, renewed.Token)
 			}
-			deadline = sent.Add(renewed.ValidFor.Duration())
+			deadline = renewed.deadline(sent)
 		}
 		return nil
 	}

@@ -46,6 +46,7 @@ type Body struct {
 	Token       uint64
 	Limit       *int
 	TTL         int64 `json:"ttl_ms"`
+	AtMs        int64 `json:"at_ms"`
 	ValidFor    int64 `json:"valid_for_ms"`
 	Position    int
 	Current     bool
@@ -75,6 +76,12 @@ type Body struct {
 func (r Response) Index() uint64 {
 	n, _ := strconv.ParseUint(r.Header.Get("Sidelock-Index"), 10, 64)
 	return n
+}
+
+// SafeDeadline returns the time until which the response guarantees the lock. It is the same formula as in
+// [Frame.SafeDeadline].
+func (r Response) SafeDeadline() time.Time {
+	return r.SentAt.Add(time.Duration(r.Body.AtMs+r.Body.ValidFor) * time.Millisecond)
 }
 
 func (r Response) String() string {
