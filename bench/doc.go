@@ -25,7 +25,8 @@
 //   - idle-election: syncs, writes, traffic and CPU time of one election, with a sidecar for each client. The writes
 //     are those of the whole block device, so give the first node its own with -data-dirs
 //   - handover: all clients contend for one lock
-//   - lock-handover: the same with Lock and Release of the Go client
+//   - renew-handover: the same with a renewal after every wait
+//   - lock-handover: the same as handover with Lock and Release of the Go client
 //   - idle: CPU time per second and memory of an idle cluster
 //   - hold: memory per held lock
 //   - keep: CPU time per second to keep locks with the client library for -language; run it in the repository's root

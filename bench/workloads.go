@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -33,15 +34,16 @@ type workload struct {
 }
 
 var workloads = map[string]*workload{
-	"acquire":       {step: acquireRelease},
-	"renew":         {prepare: acquireAssignedLocks, step: renew},
-	"read":          {prepare: acquireAssignedLocks, step: read},
-	"handover":      {step: acquireContended},
-	"pipeline":      {prepare: preparePipeline, step: acquireReleasePipelined},
-	"lock":          {prepare: prepareGoClient, step: tryLock},
-	"lock-handover": {prepare: prepareGoClient, step: lockContended},
-	"leader":        {prepare: campaign, step: getOwnElection},
-	"shared-leader": {prepare: addCandidates, step: getSharedElection},
+	"acquire":        {step: acquireRelease},
+	"renew":          {prepare: acquireAssignedLocks, step: renew},
+	"read":           {prepare: acquireAssignedLocks, step: read},
+	"handover":       {step: func(c *client) (time.Duration, error) { return acquireContended(c, false) }},
+	"renew-handover": {step: func(c *client) (time.Duration, error) { return acquireContended(c, true) }},
+	"pipeline":       {prepare: preparePipeline, step: acquireReleasePipelined},
+	"lock":           {prepare: prepareGoClient, step: tryLock},
+	"lock-handover":  {prepare: prepareGoClient, step: lockContended},
+	"leader":         {prepare: campaign, step: getOwnElection},
+	"shared-leader":  {prepare: addCandidates, step: getSharedElection},
 }
 
 var errOverloaded = errors.New("429 Too Many Requests")
@@ -215,10 +217,15 @@ func read(c *client) (time.Duration, error) {
 
 // acquireContended waits for the lock that all clients contend for, and releases it immediately. The meaningful
 // result is the throughput: every grant is a handoff, so the mean time between grants is the handoff latency.
-func acquireContended(c *client) (time.Duration, error) {
+//
+// Unless alwaysRenew is set, the client renews the lock only if its first deadline is too close to start working.
+func acquireContended(c *client, alwaysRenew bool) (time.Duration, error) {
+	const path = "/v1/locks/contended"
 	start := time.Now()
+	var sent time.Time
 	acquire := func() error {
-		return c.doExpectingStatus("acquire", http.MethodPost, "/v1/locks/contended", "ttl=30s&wait=60s", http.StatusCreated)
+		sent = time.Now()
+		return c.doExpectingStatus("acquire", http.MethodPost, path, "ttl=30s&wait=60s", http.StatusCreated)
 	}
 	err := acquire()
 	for errors.Is(err, errOverloaded) && time.Since(start) < time.Minute { // thousands of clients start at once
@@ -228,9 +235,19 @@ func acquireContended(c *client) (time.Duration, error) {
 	if err != nil {
 		return 0, err
 	}
+	var grant api.LockGrant
+	if err := json.Unmarshal(c.responseBody, &grant); err != nil {
+		return 0, err
+	}
+	form := "lease=" + grant.Lease
+	deadline := sent.Add(grant.At.Duration() + grant.ValidFor.Duration())
+	if alwaysRenew || time.Until(deadline) < grant.TTL.Duration()/3 {
+		if err := c.doExpectingStatus("renew", http.MethodPut, path, form, http.StatusOK); err != nil {
+			return 0, err
+		}
+	}
 	took := time.Since(start)
-	return took, c.doExpectingStatus("release", http.MethodDelete, "/v1/locks/contended",
-		"lease="+c.responseField("lease"), http.StatusOK)
+	return took, c.doExpectingStatus("release", http.MethodDelete, path, form, http.StatusOK)
 }
 
 // releaseAll releases the locks that the workload's prepare function acquired.

@@ -36,7 +36,7 @@ func viaEtcd(work string) contender {
 
 func viaGateway(work string) contender { return contender{"etcd, `net/http`", viaEtcd(work).measure} }
 
-// comparison is one workload of a table. Its last contender is etcd.
+// comparison is one workload of a table. Ratios refer to its last contender, which is usually etcd.
 type comparison struct {
 	title      string
 	scenario   scenario
@@ -62,6 +62,20 @@ func (s *suite) writeRenewalComparison(ctx context.Context) error {
 	})
 }
 
+// writeHandoffComparison measures what a renewal after every wait costs the plain HTTP clients of a contended lock.
+func (s *suite) writeHandoffComparison(ctx context.Context) error {
+	t, err := s.measureComparisons(ctx, "Ratio", []comparison{
+		{"One contended lock, 50 clients", scenario{clients: 50}, []contender{
+			viaSidelock("the four rules", "handover", "-net-http"),
+			viaSidelock("a renewal after every wait", "renew-handover", "-net-http"),
+		}},
+	})
+	if err != nil {
+		return err
+	}
+	return s.replaceResultsBlock("handoffs", t.String()+s.rangeNote()+"\n"+ratioNote)
+}
+
 // writeReadComparison compares linearizable reads.
 func (s *suite) writeReadComparison(ctx context.Context) error {
 	return s.writeComparison(ctx, "reads", []comparison{
@@ -74,19 +88,28 @@ func (s *suite) writeReadComparison(ctx context.Context) error {
 
 // writeComparison measures the workloads and stores their table in the given block of RESULTS.md.
 func (s *suite) writeComparison(ctx context.Context, block string, comparisons []comparison) error {
-	t := newTable(2, "Workload", "System and client", "Operations/s", "Ratio to etcd", "p50", "p99", "CPU time per operation")
+	t, err := s.measureComparisons(ctx, "Ratio to etcd", comparisons)
+	if err != nil {
+		return err
+	}
+	return s.replaceResultsBlock(block, t.String()+s.medianNote()+ratioNote)
+}
+
+// measureComparisons measures the workloads and returns their table.
+func (s *suite) measureComparisons(ctx context.Context, ratioHeader string, comparisons []comparison) (*table, error) {
+	t := newTable(2, "Workload", "System and client", "Operations/s", ratioHeader, "p50", "p99", "CPU time per operation")
 	for _, c := range comparisons {
 		results, err := s.alternate(ctx, c)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		title := c.title
-		etcd := results[len(results)-1]
+		baseline := results[len(results)-1]
 		for i, runs := range results {
 			var rates, ratios, p50, p99, cpu []float64
 			for round, m := range runs {
 				rates = append(rates, m.PerSecond)
-				ratios = append(ratios, m.PerSecond/etcd[round].PerSecond)
+				ratios = append(ratios, m.PerSecond/baseline[round].PerSecond)
 				p50 = append(p50, m.P50)
 				p99 = append(p99, m.P99)
 				cpu = append(cpu, m.CPU)
@@ -100,13 +123,19 @@ func (s *suite) writeComparison(ctx context.Context, block string, comparisons [
 			title = ""
 		}
 	}
-	return s.replaceResultsBlock(block, t.String()+s.medianNote()+"Ratios compare runs of the same round.\n")
+	return t, nil
 }
 
-// medianNote returns the paragraph that follows a table of alternating runs.
+const ratioNote = "Ratios compare runs of the same round.\n"
+
+// medianNote returns the paragraph that follows a table of alternating runs of sidelock and etcd.
 func (s *suite) medianNote() string {
-	return fmt.Sprintf("\nEach figure is the median of %d runs of %v, with the range in parentheses. The version of etcd is %s.\n",
-		s.runsPerRow, s.runDuration, etcdVersion())
+	return fmt.Sprintf("%s The version of etcd is %s.\n", s.rangeNote(), etcdVersion())
+}
+
+// rangeNote starts a paragraph that explains the figures of formatMedianAndRange.
+func (s *suite) rangeNote() string {
+	return fmt.Sprintf("\nEach figure is the median of %d runs of %v, with the range in parentheses.", s.runsPerRow, s.runDuration)
 }
 
 // alternate returns the measurements of a workload by contender and round. The contenders take turns, and a different

@@ -6,6 +6,7 @@
 //	cd bench/peers && go run . -failover     # failover time after a process kill and after a host failure
 //	cd bench/peers && go run . -results      # throughput and latency of locks (about 13 minutes)
 //	cd bench/peers && go run . -renewals     # the same for individual renewals (about 3 minutes)
+//	cd bench/peers && go run . -handoffs     # sidelock only; a contended lock with and without a renewal after each wait
 //	cd bench/peers && go run . -reads        # the same for linearizable reads
 //	cd bench/peers && go run . -gateway      # locks, reads and renewals with plain HTTP for both systems
 //	cd bench/peers && go run . -disks        # locks on ext4 with slow writes; requires root, nbdkit and nbdfuse

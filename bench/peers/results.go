@@ -20,6 +20,7 @@ var reports = []report{
 	{"failover", "regenerate the failover table of bench/RESULTS.md", (*suite).writeFailoverReport},
 	{"results", "regenerate the table of lock throughput in bench/RESULTS.md", (*suite).writeLockComparison},
 	{"renewals", "regenerate the table of individual renewals in bench/RESULTS.md", (*suite).writeRenewalComparison},
+	{"handoffs", "regenerate the table of handoffs over plain HTTP in bench/RESULTS.md", (*suite).writeHandoffComparison},
 	{"reads", "regenerate the table of reads in bench/RESULTS.md", (*suite).writeReadComparison},
 	{"gateway", "regenerate the comparison with etcd's JSON gateway in bench/RESULTS.md", (*suite).writeGatewayComparison},
 	{"disks", "regenerate the table of lock throughput on ext4 in bench/RESULTS.md", (*suite).writeDiskComparison},
