@@ -9,6 +9,7 @@ set -euo pipefail
 usage() { sed -n 's/^# Run:/usage:/p' "$0" >&2 && exit 2; }
 [[ ${1---} != -- && " $* " == *" -- "?* ]] || usage
 server=${SIDELOCK_SERVER:-http://localhost:5625}
+server=${server%/}
 # Without a scheme, curl sends the API key in plain text, which is safe only on loopback.
 [[ $server =~ ^https?://|^(localhost|127(\.[0-9]+){3}|\[::1\]):[0-9]+$ ]] ||
   { echo "SIDELOCK_SERVER must start with http:// or https://" >&2; exit 2; }
@@ -44,9 +45,21 @@ connect() {
   curl_pid=$!
 }
 
+# Sets the variable named $1 to that field of the event. Exits unless it is a number, because Bash evaluates text in
+# arithmetic as code.
+read_number() {
+  printf -v "$1" %s "$(jq ".$1" <<<"$line")"
+  [[ ! ${!1} =~ ^[0-9]+$ ]] || return 0
+  stop_job
+  echo "invalid response: $1 is not a number" >&2
+  exit 69
+}
+
 # Sets $deadline to the time until which the lock is guaranteed.
 update_deadline() {
-  deadline=$((sent_at + $(jq '.at_ms + .valid_for_ms' <<<"$line")))
+  read_number at_ms
+  read_number valid_for_ms
+  deadline=$((sent_at + at_ms + valid_for_ms))
 }
 
 # Sends signal $1 to every process group in the command's session. Fails if no process is running there.
@@ -137,14 +150,17 @@ while :; do
         old_curl_pid=''
       fi
       if [ -z "$job" ]; then
-        margin=$(jq '.ttl_ms / 5 | floor' <<<"$line") # half of the margin is the SIGTERM grace period
-        if ((now > deadline - margin)); then # the sidecar was paused; reconnect for a new deadline
+        read_number token
+        read_number ttl_ms
+        margin=$((ttl_ms / 5)) # half of the margin is the SIGTERM grace period
+        # Reconnect for a new deadline if the sidecar was paused, or if the clocks have drifted during a long wait.
+        if ((now > deadline - margin || at_ms > 10 * ttl_ms)); then
           sleep 0.5
           old_curl_pid=$curl_pid old_stream=$stream
           connect
         else
           # With --pdeathsig, the kernel kills the command and curl if this script is killed.
-          FENCING_TOKEN=$(jq .token <<<"$line") setpriv --pdeathsig KILL setsid "$@" {stream}<&- &
+          FENCING_TOKEN=$token setpriv --pdeathsig KILL setsid "$@" {stream}<&- &
           job=$!
         fi
       fi
@@ -152,7 +168,7 @@ while :; do
     keepalive | jeopardy)
       update_deadline
       # Reconnect every ten TTLs to limit the effect of clock drift on the deadline.
-      if [ -z "$old_curl_pid" ] && (($(jq .at_ms <<<"$line") > 50 * margin)); then
+      if [ -z "$old_curl_pid" ] && ((at_ms > 10 * ttl_ms)); then
         old_curl_pid=$curl_pid old_stream=$stream # stays open until the new stream takes over
         connect
       fi

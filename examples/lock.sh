@@ -6,6 +6,7 @@ set -euo pipefail
 usage() { sed -n 's/^# Run:/usage:/p' "$0" >&2 && exit 2; }
 [[ ${1-} == */* ]] || usage
 server=${SIDELOCK_SERVER:-http://localhost:5625}
+server=${server%/}
 # Without a scheme, curl sends the API key in plain text, which is safe only on loopback.
 [[ $server =~ ^https?://|^(localhost|127(\.[0-9]+){3}|\[::1\]):[0-9]+$ ]] ||
   { echo "SIDELOCK_SERVER must start with http:// or https://" >&2; exit 2; }
@@ -40,7 +41,17 @@ new_lease() {
   read -r lease </proc/sys/kernel/random/uuid
   echo "data = \"lease=$lease\"
 ${SIDELOCK_API_KEY:+header = \"Authorization: Bearer $SIDELOCK_API_KEY\"}" >"$dir/secrets"
-  registered='' standby=''
+  state='' deadline=''
+}
+
+# Usage: save_grant TOKEN DEADLINE
+# Writes both to $dir/grant, and schedules the next renewal for when two thirds of the TTL are left.
+save_grant() {
+  delay_ms=$(($2 - ttl * 2000 / 3 - now))
+  ((now + 2 * step_ms < $2)) || return 0 # the deadline is too close, as after a wait of hours, so renew first
+  deadline=$2
+  echo "$1 $2" >"$dir/new"
+  mv "$dir/new" "$dir/grant"
 }
 
 stop_renewing() {
@@ -48,50 +59,50 @@ stop_renewing() {
   exit
 }
 
-# Runs in the background. Acquires and renews the lease, and writes the fencing token and the
-# deadline to $dir/grant.
+# Runs in the background. Acquires and renews the lease.
 renew_loop() {
   trap stop_renewing TERM
-  local sent_at delay state token valid_ms
+  local sent_at delay_ms fields
   while kill -0 $$ 2>/dev/null; do # stop renewing once the script has exited
     read_clock
-    sent_at=$now delay=1
-    if [ -z "$registered" ]; then
-      case $url in
-        */v1/locks/*) request POST 3610 -d "ttl=${ttl}s" -d wait=1h ;;
-        *) request POST $((ttl / 3)) -d "ttl=${ttl}s" ;;
-      esac
-    elif [ -n "$standby" ]; then
-      request PUT $((ttl * 2 / 3)) -d "wait=$((ttl / 3))s" # wait to become the leader
-    else
-      request PUT $((ttl / 3))
-    fi
-    case $code in
-      20[01])
-        jq -r '"\(.state) \(.token) \(.valid_for_ms)"' "$dir/response" >"$dir/fields"
-        read -r state token valid_ms <"$dir/fields"
-        if [ -z "$registered" ]; then
-          registered=yes delay=0 # the next PUT returns the grant's validity
-        elif [ "$state" = standby ]; then
-          standby=yes delay=0
-        else
-          echo "$token $((sent_at + valid_ms))" >"$dir/new"
-          mv "$dir/new" "$dir/grant"
-          [ -n "$standby" ] && delay=0 || delay=$((ttl / 3))
-          standby=''
-        fi
+    sent_at=$now delay_ms=1000
+    case $state in
+      '')
+        case $url in
+          */v1/locks/*) request POST 3610 -d "ttl=${ttl}s" -d wait=1h ;;
+          *) request POST $((ttl / 3)) -d "ttl=${ttl}s" ;;
+        esac
         ;;
-      409 | 410) # the lock was lost, so acquire it again
-        rm -f "$dir/grant"
-        new_lease
-        ;;
-      *) # the outcome is unknown, so retry and leave the deadline unchanged
-        jq -r --arg code "$code" '"\($code) \(.detail)"' "$dir/response" >&2 || true
-        [ -s "$dir/response" ] || echo "$code: no response" >&2
-        if [ -z "$registered" ] && jq -e '.retryable == false' "$dir/response" >/dev/null; then kill $$; fi
-        ;;
+      standby) request PUT $((ttl * 2 / 3)) -d "wait=$((ttl / 3))s" ;; # wait to become the leader
+      *) request PUT $((ttl / 3)) ;;
     esac
-    sleep "$delay" &
+    read_clock
+    if [[ $code = 410 || ($deadline && $now -ge $deadline) ]]; then
+      # The lock is lost, so acquire it again. A deadline that has passed is final, whatever the response says.
+      rm -f "$dir/grant"
+      new_lease
+    elif [[ $code = 20[01] ]]; then
+      jq -c '[.state, .token, .at_ms, .valid_for_ms]' "$dir/response" >"$dir/fields" || true
+      read -r fields <"$dir/fields" || true
+      if [[ $fields = '["standby",'* ]]; then
+        state=standby delay_ms=0
+      elif [[ $fields =~ ^\[\"[a-z]+\",([0-9]+),([0-9]+),([0-9]+)\]$ ]]; then
+        state=holding
+        save_grant "${BASH_REMATCH[1]}" $((sent_at + BASH_REMATCH[2] + BASH_REMATCH[3]))
+      else # Bash would evaluate text in arithmetic as code
+        echo "invalid response: token, at_ms or valid_for_ms is not a number" >&2
+        kill $$
+        return
+      fi
+    else # the outcome is unknown, so retry and leave the deadline unchanged
+      jq -r --arg code "$code" '"\($code) \(.detail)"' "$dir/response" >&2 || true
+      if [ ! -s "$dir/response" ]; then
+        echo "$code: no response" >&2
+      elif [ -z "$state" ] && jq -e '.retryable == false' "$dir/response" >/dev/null; then
+        kill $$
+      fi
+    fi
+    sleep "$((delay_ms > 0 ? delay_ms : 0))e-3" &
     wait $! || true
   done
 }

@@ -9,6 +9,7 @@ set -euo pipefail
 usage() { sed -n 's/^# Run:/usage:/p' "$0" >&2 && exit 2; }
 [[ ${2-} =~ ^[0-9]+$ && " $* " == *" -- "?* ]] || usage
 server=${SIDELOCK_SERVER:-http://localhost:5625}
+server=${server%/}
 # Without a scheme, curl sends the API key in plain text, which is safe only on loopback.
 [[ $server =~ ^https?://|^(localhost|127(\.[0-9]+){3}|\[::1\]):[0-9]+$ ]] ||
   { echo "SIDELOCK_SERVER must start with http:// or https://" >&2; exit 2; }
@@ -27,7 +28,8 @@ while [ "$1" != -- ]; do
   shift
 done
 shift
-response=$(mktemp) valid_ms=0 exit_code='' wait_until=''
+dir=$(mktemp -d)
+response=$dir/response valid_ms=0 exit_code='' wait_until=''
 
 # Sets $now to the number of milliseconds since boot.
 read_clock() {
@@ -39,12 +41,12 @@ read_clock() {
 # attempts, or more while a sidecar responds and it may wait for the lock until $wait_until.
 request() {
   read_clock
-  sent_at=$now
   for ((attempt = 1; ; attempt++)); do # --retry-all-errors requires curl 7.71
+    sent_at=$now
     curl -K - -sS --noproxy '*' --path-as-is -o "$response" -w '%{http_code}' \
-      ${wait_until:+-d "wait=$((wait_until > now ? wait_until - now : 0))ms"} "$@" "$lock" <<<"$secrets" >"$response.code" &
-    wait $! || echo 000 >"$response.code" # curl also fails if the response body is missing
-    code=$(<"$response.code")
+      ${wait_until:+-d "wait=$((wait_until > now ? wait_until - now : 0))ms"} "$@" "$lock" <<<"$secrets" >"$dir/code" &
+    wait $! || echo 000 >"$dir/code" # curl also fails if the response body is missing
+    code=$(<"$dir/code")
     [[ $code = 000 || $code = 429 || $code = 5* ]] || break
     sleep 1
     read_clock
@@ -53,6 +55,18 @@ request() {
 }
 
 field() { jq -r "$1" "$response"; }
+
+# Sets $token and $ttl_ms from a grant, and $valid_ms to the time that is left until its deadline. Exits unless the
+# fields are numbers, because Bash evaluates text in arithmetic as code.
+read_grant() {
+  local at_ms valid_for_ms fields
+  fields=$(field '[.token, .ttl_ms, .at_ms, .valid_for_ms] | map(tojson) | join(" ")') || true
+  [[ $fields =~ ^[0-9]+(\ [0-9]+){3}$ ]] ||
+    { echo "invalid response: token, ttl_ms, at_ms or valid_for_ms is not a number" >&2; exit 69; }
+  read -r token ttl_ms at_ms valid_for_ms <<<"$fields"
+  read_clock
+  valid_ms=$((sent_at + at_ms + valid_for_ms - now))
+}
 
 # Sends signal $1 to every process group in the command's session. Fails if no process is running there.
 signal_job() {
@@ -95,7 +109,7 @@ cleanup() {
   stop_job
   wait_until=''
   request -m 5 -X DELETE ${exit_code:+-d "exit_code=$exit_code"}
-  rm -f "$response" "$response.code"
+  rm -rf "$dir"
 }
 trap cleanup EXIT
 trap 'exit 143' TERM INT HUP QUIT
@@ -111,11 +125,13 @@ while [[ $code = 410 && $(field .reason) = expired ]] && ((now < wait_until)); d
   request -m $((wait + 10)) "${form[@]}"
 done
 wait_until=''
-if [ "$code" = 201 ] || [ "$code" = 200 ]; then
-  request -m 5 -X PUT # renew to find out how long the lease is valid after the wait
+if [[ $code = 20[01] ]]; then
+  read_grant
+  # The command needs most of the TTL, so renew first if the wait has used up more than a tenth of it.
+  ((valid_ms >= ttl_ms * 9 / 10)) || request -m 5 -X PUT
 fi
 case $code in
-  200) ;;
+  20[01]) read_grant ;;
   409 | 423)
     echo "$1 not started: $(field '[.code, .holders[]?.owner] | join(", ")')" >&2
     [ "$(field .code)" = round_done ] || exit 75
@@ -126,10 +142,6 @@ case $code in
     exit 69
     ;;
 esac
-token=$(field .token)
-deadline=$((sent_at + $(field .valid_for_ms))) # measured from when the request was sent
-read_clock
-valid_ms=$((deadline - now))
 if ((valid_ms <= 0)); then
   echo "$1 not started: the lease expired before the response arrived" >&2
   exit 69

@@ -1,13 +1,14 @@
 # An application with leader election. Each replica campaigns while its connection to a sidecar is open, and prints the
 # events. Reconnecting with the same lease preserves its claim across a sidecar restart.
 name=${NAME:-$HOSTNAME}
+server=${SIDELOCK_SERVER:-localhost:5625}
 # The connection to the replica's own sidecar is direct, so closing it may resign the leadership immediately.
 socket=
 [ -n "${SIDELOCK_SERVER:-}" ] || socket=direct
 while read -r lease </proc/sys/kernel/random/uuid; do
   until
     curl -sN --noproxy '*' -H "Sidelock-Socket: $socket" -X POST \
-      "${SIDELOCK_SERVER:-localhost:5625}/v1/elections/scheduler/hold?owner=$name&value=$name&lease=$lease" | {
+      "${server%/}/v1/elections/scheduler/hold?owner=$name&value=$name&lease=$lease" | {
       last=
       while read -r line; do
         # Anyone who knows the lease ID can resign on this replica's behalf, so keep it out of the log.

@@ -12,6 +12,7 @@ import (
 	"net/url"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -155,7 +156,7 @@ func TestLockScript_ResponseBodyMissing_Retries(t *testing.T) {
 	cluster := testcluster.Start(t, 1)
 	var requests atomic.Int32
 	sidecar := startProxy(t, cluster.Nodes[0], func(w http.ResponseWriter, r *http.Request) bool {
-		if r.Method != http.MethodPut || requests.Add(1) > 1 {
+		if r.Method != http.MethodPost || requests.Add(1) > 1 {
 			return false
 		}
 		_, _ = io.Copy(io.Discard, r.Body) // otherwise net/http does not notice the client's disconnect
@@ -166,9 +167,9 @@ func TestLockScript_ResponseBodyMissing_Retries(t *testing.T) {
 		return true
 	})
 	term := openTerminal(t, cluster, "SIDELOCK_SERVER="+sidecar)
-	term.do("./lock.sh locks/no-body 2 2>/dev/null", "working, token 1763846400000041", "stopped")
+	term.do("./lock.sh elections/no-body 1 2>/dev/null", "working, token 1763846400000041", "stopped")
 	if n := requests.Load(); n < 2 {
-		t.Errorf("the script renewed %d times", n)
+		t.Errorf("the script campaigned %d times", n)
 	}
 }
 
@@ -220,6 +221,37 @@ func TestExamples_RemoteAddressWithoutScheme_IsRejected(t *testing.T) {
 	for _, command := range commands {
 		term.do("./"+command+" 2>&1; echo $?", "SIDELOCK_SERVER must start with http:// or https://", "2")
 	}
+}
+
+func TestExamples_AddressWithTrailingSlash_Works(t *testing.T) {
+	t.Parallel()
+	app, err := filepath.Abs("../../deploy/compose/app.sh")
+	if err != nil {
+		t.Fatal(err)
+	}
+	cluster := testcluster.Start(t, 1)
+	for command, want := range map[string][]string{
+		"./with-lock.sh a 0 ttl=10m -- echo working": {"working"},
+		"./hold.sh b ttl=10m -- echo working":        {"working"},
+		"TTL=600 ./lock.sh locks/c 1 | cut -d, -f1":  {"working", "stopped"},
+		"./history.sh d; echo $?":                    {"0"},
+		`NAME=web-0 sh "$APP" &`:                     {"web-0 is the leader: …"},
+	} {
+		t.Run(command, func(t *testing.T) {
+			openTerminal(t, cluster, "APP="+app, "SIDELOCK_SERVER=http://"+cluster.Nodes[0].API+"/").do(command, want...)
+		})
+	}
+}
+
+// Other users can create any name in the shared directory that they can predict.
+func TestScripts_TemporaryFiles_AreInPrivateDirectory(t *testing.T) {
+	t.Parallel()
+	term := openTerminal(t, testcluster.Start(t, 1), "TTL=600", "TMPDIR="+t.TempDir())
+	const list = `stat -c %A "$TMPDIR"/*`
+	term.do("./with-lock.sh private 0 ttl=10m -- sh -c '"+list+"'", "drwx------")
+	term.edit("lock.sh", "sleep 1 & # a step", list+" & # a step")
+	term.do("./lock.sh locks/private 1", "working, token 1763846400000042", "drwx------", "stopped")
+	term.do(`./hold.sh private ttl=10m -- ls -A "$TMPDIR"`) // it has no files, and the others have removed theirs
 }
 
 // Secrets must stay out of command lines, which other users can read, and must not be sent to an HTTP proxy.

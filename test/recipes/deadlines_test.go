@@ -1,0 +1,229 @@
+//go:build e2e
+
+package recipes_test
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/test/support/testcluster"
+)
+
+// scriptedTTL is long enough that no renewal becomes due in real time during a test.
+const scriptedTTL = 10 * time.Minute
+
+// exchange is a request that a script must send, and the response to it.
+type exchange struct {
+	method   string
+	newLease bool          // the lease ID must differ from that of the previous request
+	after    string        // if set, the response waits until this file exists in the terminal's directory
+	takes    time.Duration // how far the script's clock advances before the response
+	status   int
+	body     string
+}
+
+// grantJSON returns a line that serves as both a grant and a hold stream's "held" event.
+func grantJSON(token int, at, validFor time.Duration) string {
+	return fmt.Sprintf(`{"event":"held","state":"held","token":%d,"ttl_ms":%d,"at_ms":%d,"valid_for_ms":%d}`+"\n",
+		token, scriptedTTL.Milliseconds(), at.Milliseconds(), validFor.Milliseconds())
+}
+
+// openScriptedTerminal opens a terminal whose scripts have a fake clock, and a fake sidecar that expects exactly the
+// given exchanges, apart from releases. Each step of lock.sh creates the file "working", and exits if the token is 9.
+func openScriptedTerminal(t *testing.T, exchanges ...exchange) *terminal {
+	t.Helper()
+	cluster := testcluster.Start(t, 1)
+	var (
+		mu    sync.Mutex // guards the following variables and exchanges
+		dir   string
+		lease string
+		now   time.Duration
+	)
+	advanceClock := func(d time.Duration) {
+		now += d
+		path := filepath.Join(dir, "uptime")
+		if err := os.WriteFile(path+".new", fmt.Appendf(nil, "%.2f 0\n", now.Seconds()), 0o600); err != nil {
+			t.Error(err)
+		}
+		if err := os.Rename(path+".new", path); err != nil {
+			t.Error(err)
+		}
+	}
+	next := func(r *http.Request) exchange {
+		mu.Lock()
+		defer mu.Unlock()
+		if len(exchanges) == 0 || exchanges[0].method != r.Method {
+			t.Errorf("unexpected %s; the remaining exchanges are %v", r.Method, exchanges)
+			return exchange{status: http.StatusBadRequest, body: `{"retryable":false}` + "\n"}
+		}
+		e := exchanges[0]
+		if lease != "" && e.newLease == (r.FormValue("lease") == lease) {
+			t.Errorf("%v: got lease ID %s after %s", e, r.FormValue("lease"), lease)
+		}
+		exchanges, lease = exchanges[1:], r.FormValue("lease")
+		for e.after != "" && r.Context().Err() == nil {
+			if _, err := os.Stat(filepath.Join(dir, e.after)); err == nil {
+				break
+			}
+			<-time.After(10 * time.Millisecond)
+		}
+		advanceClock(e.takes)
+		return e
+	}
+	t.Cleanup(func() { // runs after the server has closed
+		if len(exchanges) > 0 {
+			t.Errorf("the script did not send %v", exchanges)
+		}
+	})
+	server := startProxy(t, cluster.Nodes[0], func(w http.ResponseWriter, r *http.Request) bool {
+		if r.Method == http.MethodDelete {
+			return true
+		}
+		_ = r.ParseForm() // otherwise net/http does not notice the client's disconnect
+		e := next(r)
+		w.WriteHeader(e.status)
+		_, _ = io.WriteString(w, e.body)
+		if strings.HasSuffix(r.URL.Path, "/hold") {
+			_ = http.NewResponseController(w).Flush()
+			<-r.Context().Done()
+		}
+		return true
+	})
+	term := openTerminal(t, cluster, "SIDELOCK_SERVER="+server, fmt.Sprint("TTL=", scriptedTTL.Seconds()))
+	for _, script := range []string{"hold.sh", "lock.sh", "with-lock.sh"} {
+		term.edit(script, "/proc/uptime", "uptime")
+	}
+	term.edit("lock.sh", "sleep 1 & # a step", `touch working; [ "$token" != 9 ] || exit; sleep 0.1 & # a step`)
+	mu.Lock()
+	defer mu.Unlock()
+	dir = term.dir
+	advanceClock(time.Hour)
+	return term
+}
+
+func TestScripts_GrantAfterWait_RenewOnlyIfDeadlineIsTooClose(t *testing.T) {
+	t.Parallel()
+	const wait = 30 * time.Minute
+	usable := exchange{method: "POST", takes: wait, status: 201, body: grantJSON(9, wait, scriptedTTL)}
+	// The discount for clock drift leaves only this much time.
+	leaving := func(left time.Duration) exchange {
+		return exchange{method: "POST", takes: wait, status: 201, body: grantJSON(1, wait-scriptedTTL+left, scriptedTTL)}
+	}
+	renewal := exchange{method: "PUT", takes: 2 * time.Second, status: 200, body: grantJSON(9, 0, scriptedTTL)}
+	for name, exchanges := range map[string][]exchange{
+		"usable":               {usable},
+		"usable after a retry": {{method: "POST", takes: wait, status: 503, body: "{}"}, usable},
+		"too close":            {leaving(time.Second), renewal},
+		"passed":               {leaving(-time.Second), renewal},
+	} {
+		t.Run("lock.sh/"+name, func(t *testing.T) {
+			openScriptedTerminal(t, exchanges...).do("./lock.sh locks/a 2>/dev/null", "working, token 9", "stopped")
+		})
+		t.Run("with-lock.sh/"+name, func(t *testing.T) {
+			openScriptedTerminal(t, exchanges...).do("./with-lock.sh a 7200 -- printenv FENCING_TOKEN", "9")
+		})
+	}
+	t.Run("with-lock.sh/too close for a command that needs most of the TTL", func(t *testing.T) {
+		term := openScriptedTerminal(t, leaving(scriptedTTL*3/4), renewal)
+		term.do("./with-lock.sh a 7200 -- printenv FENCING_TOKEN", "9")
+	})
+	t.Run("lock.sh/standby", func(t *testing.T) {
+		term := openScriptedTerminal(t,
+			exchange{method: "POST", status: 201, body: `{"state":"standby","token":null,"at_ms":0,"valid_for_ms":600000}`},
+			exchange{method: "PUT", takes: wait, status: 200, body: grantJSON(9, wait, scriptedTTL)})
+		term.do("./lock.sh elections/a", "working, token 9", "stopped")
+	})
+}
+
+func TestLockScript_WhileWorking_LosesLockOnlyAtDeadlineOr410(t *testing.T) {
+	t.Parallel()
+	const validFor = scriptedTTL / 2 // a renewal is due at once
+	grant := exchange{method: "POST", status: 201, body: grantJSON(1, 0, validFor)}
+	nextGrant := exchange{method: "POST", newLease: true, status: 201, body: grantJSON(9, 0, scriptedTTL)}
+	for name, exchanges := range map[string][]exchange{
+		"renewal succeeds after the deadline": {
+			grant,
+			{method: "PUT", after: "working", takes: validFor, status: 200, body: grantJSON(1, 0, scriptedTTL)},
+			nextGrant,
+		},
+		"other errors before 410": {
+			grant,
+			{method: "PUT", after: "working", status: 409, body: `{"retryable":false}`},
+			{method: "PUT", status: 503, body: `{"retryable":true}`},
+			{method: "PUT", status: 410, body: `{"retryable":false}`},
+			nextGrant,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			term := openScriptedTerminal(t, exchanges...)
+			term.do("./lock.sh locks/a 2>/dev/null", "working, token 1", "stopped", "working, token 9", "stopped")
+		})
+	}
+}
+
+func TestHoldScript_StreamOlderThanTenTTLs_IsReopened(t *testing.T) {
+	t.Parallel()
+	const limit = 10 * scriptedTTL
+	grantAfter := func(token int, wait time.Duration) exchange {
+		return exchange{method: "POST", takes: wait, status: 200, body: grantJSON(token, wait, scriptedTTL)}
+	}
+	t.Run("not before the limit", func(t *testing.T) {
+		openScriptedTerminal(t, grantAfter(1, limit)).do("./hold.sh a -- printenv FENCING_TOKEN", "1")
+	})
+	t.Run("before the command starts", func(t *testing.T) {
+		// The tokens differ only to show which stream started the command.
+		term := openScriptedTerminal(t, grantAfter(1, limit+time.Second), grantAfter(2, 0))
+		term.do("./hold.sh a -- printenv FENCING_TOKEN", "2")
+	})
+	t.Run("while the command runs", func(t *testing.T) {
+		aging := grantAfter(1, 0)
+		aging.body += fmt.Sprintf(`{"event":"keepalive","at_ms":%d,"valid_for_ms":600000}`+"\n", limit.Milliseconds()+1)
+		lost := exchange{method: "POST", status: 200, body: `{"event":"lost","reason":"released"}` + "\n"}
+		term := openScriptedTerminal(t, aging, aging, lost)
+		term.do("./hold.sh a -- sleep 600; echo $?", "sleep stopped: released", "76")
+	})
+}
+
+const invalidResponse = "invalid response: … is not a number"
+
+// Bash would evaluate the string as 60000.
+func TestScripts_FieldIsNotANumber_StartNoWork(t *testing.T) {
+	t.Parallel()
+	for _, command := range []string{"hold.sh a -- echo working", "lock.sh locks/a 1", "with-lock.sh a 0 -- echo working"} {
+		for _, field := range []string{"token", "ttl_ms", "at_ms", "valid_for_ms"} {
+			if field == "ttl_ms" && strings.HasPrefix(command, "lock.sh") {
+				continue // it does not read this field
+			}
+			for name, replacement := range map[string]string{"string": `"` + field + `":"60*1000"`, "missing": `"other":0`} {
+				t.Run(strings.Fields(command)[0]+"/"+field+"/"+name, func(t *testing.T) {
+					body := regexp.MustCompile(`"`+field+`":\d+`).ReplaceAllString(grantJSON(1, 0, scriptedTTL), replacement)
+					term := openScriptedTerminal(t, exchange{method: "POST", status: 200, body: body})
+					term.do("./"+command+" || echo failed", invalidResponse, "failed")
+				})
+			}
+		}
+	}
+}
+
+func TestScripts_FieldIsNotANumber_StopWork(t *testing.T) {
+	t.Parallel()
+	const invalid = `{"event":"keepalive","state":"held","token":1,"at_ms":0,"valid_for_ms":"60*1000"}` + "\n"
+	grant := grantJSON(1, 0, scriptedTTL/2)
+	t.Run("hold.sh", func(t *testing.T) {
+		term := openScriptedTerminal(t, exchange{method: "POST", status: 200, body: grant + invalid})
+		term.do("./hold.sh a -- sleep 600 | cat", invalidResponse) // cat exits only after sleep
+	})
+	t.Run("lock.sh", func(t *testing.T) {
+		term := openScriptedTerminal(t, exchange{method: "POST", status: 201, body: grant},
+			exchange{method: "PUT", after: "working", status: 200, body: invalid})
+		term.do("./lock.sh locks/a", "working, token 1", invalidResponse, "stopped")
+	})
+}
