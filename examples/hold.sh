@@ -143,6 +143,13 @@ while :; do
       (echo "$1: waiting through an outage ($(jq -r .reason <<<"$line"))" >&2 &)
       ;;
     held)
+      previous_token=${token-}
+      read_number token
+      if [ -n "$job" ] && ((token != previous_token)); then
+        stop_job
+        echo "$1 stopped: the lock was lost and granted again" >&2
+        exit 76
+      fi
       update_deadline
       if [ -n "$old_curl_pid" ]; then # the new stream now holds the lock
         kill "$old_curl_pid" 2>/dev/null || true
@@ -150,7 +157,6 @@ while :; do
         old_curl_pid=''
       fi
       if [ -z "$job" ]; then
-        read_number token
         read_number ttl_ms
         margin=$((ttl_ms / 5)) # half of the margin is the SIGTERM grace period
         # Reconnect for a new deadline if the sidecar was paused, or if the clocks have drifted during a long wait.

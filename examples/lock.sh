@@ -80,6 +80,7 @@ renew_loop() {
     if [[ $code = 410 || ($deadline && $now -ge $deadline) ]]; then
       # The lock is lost, so acquire it again. A deadline that has passed is final, whatever the response says.
       rm -f "$dir/grant"
+      [ "$code" = 410 ] || request DELETE $((ttl / 3)) # the work has stopped, but the lease may still block the lock
       new_lease
     elif [[ $code = 20[01] ]]; then
       jq -c '[.state, .token, .at_ms, .valid_for_ms]' "$dir/response" >"$dir/fields" || true
@@ -87,8 +88,9 @@ renew_loop() {
       if [[ $fields = '["standby",'* ]]; then
         state=standby delay_ms=0
       elif [[ $fields =~ ^\[\"[a-z]+\",([0-9]+),([0-9]+),([0-9]+)\]$ ]]; then
-        state=holding
         save_grant "${BASH_REMATCH[1]}" $((sent_at + BASH_REMATCH[2] + BASH_REMATCH[3]))
+        [ "$state" != standby ] || delay_ms=0 # a new leader's first renewal confirms a transfer
+        state=holding
       else # Bash would evaluate text in arithmetic as code
         echo "invalid response: token, at_ms or valid_for_ms is not a number" >&2
         kill $$

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -37,7 +38,7 @@ func grantJSON(token int, at, validFor time.Duration) string {
 }
 
 // openScriptedTerminal opens a terminal whose scripts have a fake clock, and a fake sidecar that expects exactly the
-// given exchanges, apart from releases. Each step of lock.sh creates the file "working", and exits if the token is 9.
+// given exchanges, and any other releases. Each step of lock.sh creates the file "working", and exits if the token is 9.
 func openScriptedTerminal(t *testing.T, exchanges ...exchange) *terminal {
 	t.Helper()
 	cluster := testcluster.Start(t, 1)
@@ -84,10 +85,14 @@ func openScriptedTerminal(t *testing.T, exchanges ...exchange) *terminal {
 		}
 	})
 	server := startProxy(t, cluster.Nodes[0], func(w http.ResponseWriter, r *http.Request) bool {
-		if r.Method == http.MethodDelete {
+		mu.Lock()
+		isExpected := len(exchanges) > 0 && exchanges[0].method == r.Method
+		mu.Unlock()
+		if r.Method == http.MethodDelete && !isExpected {
 			return true
 		}
-		_ = r.ParseForm() // otherwise net/http does not notice the client's disconnect
+		body, _ := io.ReadAll(r.Body) // also lets net/http notice the client's disconnect
+		r.Form, _ = url.ParseQuery(string(body))
 		e := next(r)
 		w.WriteHeader(e.status)
 		_, _ = io.WriteString(w, e.body)
@@ -135,12 +140,17 @@ func TestScripts_GrantAfterWait_RenewOnlyIfDeadlineIsTooClose(t *testing.T) {
 		term := openScriptedTerminal(t, leaving(scriptedTTL*3/4), renewal)
 		term.do("./with-lock.sh a 7200 -- printenv FENCING_TOKEN", "9")
 	})
-	t.Run("lock.sh/standby", func(t *testing.T) {
-		term := openScriptedTerminal(t,
-			exchange{method: "POST", status: 201, body: `{"state":"standby","token":null,"at_ms":0,"valid_for_ms":600000}`},
-			exchange{method: "PUT", takes: wait, status: 200, body: grantJSON(9, wait, scriptedTTL)})
-		term.do("./lock.sh elections/a", "working, token 9", "stopped")
-	})
+}
+
+// The work starts without a renewal. One follows immediately, because it confirms a transfer of the leadership.
+func TestLockScript_StandbyIsElected_WorksAndConfirms(t *testing.T) {
+	t.Parallel()
+	term := openScriptedTerminal(t,
+		exchange{method: "POST", status: 201, body: `{"state":"standby","token":null,"at_ms":0,"valid_for_ms":600000}`},
+		exchange{method: "PUT", takes: time.Hour, status: 200, body: grantJSON(1, time.Hour, scriptedTTL)},
+		exchange{method: "PUT", after: "working", status: 410, body: "{}"},
+		exchange{method: "POST", newLease: true, status: 201, body: grantJSON(9, 0, scriptedTTL)})
+	term.do("./lock.sh elections/a", "working, token 1", "stopped", "working, token 9", "stopped")
 }
 
 func TestLockScript_WhileWorking_LosesLockOnlyAtDeadlineOr410(t *testing.T) {
@@ -152,6 +162,7 @@ func TestLockScript_WhileWorking_LosesLockOnlyAtDeadlineOr410(t *testing.T) {
 		"renewal succeeds after the deadline": {
 			grant,
 			{method: "PUT", after: "working", takes: validFor, status: 200, body: grantJSON(1, 0, scriptedTTL)},
+			{method: "DELETE", status: 200, body: "{}"}, // or the script would queue behind its own lease
 			nextGrant,
 		},
 		"other errors before 410": {
@@ -190,6 +201,15 @@ func TestHoldScript_StreamOlderThanTenTTLs_IsReopened(t *testing.T) {
 		term := openScriptedTerminal(t, aging, aging, lost)
 		term.do("./hold.sh a -- sleep 600; echo $?", "sleep stopped: released", "76")
 	})
+}
+
+// A cluster that has lost its state grants the lock again, and someone else may have held it in between.
+func TestHoldScript_ResumesWithAnotherToken_StopsCommand(t *testing.T) {
+	t.Parallel()
+	aging := grantJSON(1, 0, scriptedTTL) + `{"event":"keepalive","at_ms":6000001,"valid_for_ms":600000}` + "\n"
+	term := openScriptedTerminal(t, exchange{method: "POST", status: 200, body: aging},
+		exchange{method: "POST", status: 200, body: grantJSON(2, 0, scriptedTTL)})
+	term.do("./hold.sh a -- sleep 600; echo $?", "sleep stopped: the lock was lost and granted again", "76")
 }
 
 const invalidResponse = "invalid response: … is not a number"
