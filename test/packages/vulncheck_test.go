@@ -55,8 +55,13 @@ func TestVulncheck_DatabaseUnreachable_UsesSnapshot(t *testing.T) {
 
 func TestVulncheck_UnusualGoVersion_DoesNotPassUnchecked(t *testing.T) {
 	program, db := newVulncheckProgram(t), writeAdvisory(t, affected("stdlib", "strings", "ToUpper", "1.99.1"))
+	bin, realGo := t.TempDir(), strings.TrimSpace(run(t, nil, "sh", "-c", "command -v go"))
+	t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
 	for version, want := range map[string]string{"devel": "released version"} {
-		t.Setenv("GOVERSION", version)
+		script := fmt.Sprintf("#!/bin/sh\n[ \"$*\" = 'env GOVERSION' ] && echo %s || exec %s \"$@\"\n", version, realGo)
+		if err := os.WriteFile(bin+"/go", []byte(script), 0o700); err != nil {
+			t.Fatal(err)
+		}
 		wantVulncheck(t, program, false, want, "--release", "-db", db)
 	}
 }
