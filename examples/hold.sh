@@ -96,6 +96,13 @@ stop_job() {
   while signal_job KILL; do sleep 0.05; done
 }
 
+# Stops the command $1 if a resumed stream does not have its grant, as after the loss of the cluster's data.
+exit_lost() {
+  stop_job
+  echo "$1 stopped: the cluster no longer knows the grant" >&2
+  exit 76
+}
+
 # Terminates the command, then releases the lock.
 cleanup() {
   trap '' TERM INT HUP QUIT PIPE
@@ -138,18 +145,14 @@ while :; do
     continue
   fi
   case $(jq -r 'if .event == "jeopardy" and .at_ms == null then "stalled" else .event // .code end' <<<"$line") in
-    queued) ;;
+    queued) [ -z "$job" ] || exit_lost "$1" ;;
     stalled) # the sidecar cannot renew the queued request; it sends "queued" or "lost" when the outage is over
       (echo "$1: waiting through an outage ($(jq -r .reason <<<"$line"))" >&2 &)
       ;;
     held)
       previous_token=${token-}
       read_number token
-      if [ -n "$job" ] && ((token != previous_token)); then
-        stop_job
-        echo "$1 stopped: the lock was lost and granted again" >&2
-        exit 76
-      fi
+      [ -z "$job" ] || ((token == previous_token)) || exit_lost "$1"
       update_deadline
       if [ -n "$old_curl_pid" ]; then # the new stream now holds the lock
         kill "$old_curl_pid" 2>/dev/null || true

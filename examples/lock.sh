@@ -74,14 +74,19 @@ renew_loop() {
         esac
         ;;
       standby) request PUT $((ttl * 2 / 3)) -d "wait=$((ttl / 3))s" ;; # wait to become the leader
+      releasing) request DELETE $((ttl / 3)) ;;
       *) request PUT $((ttl / 3)) ;;
     esac
     read_clock
-    if [[ $code = 410 || ($deadline && $now -ge $deadline) ]]; then
-      # The lock is lost, so acquire it again. A deadline that has passed is final, whatever the response says.
+    if [[ $code = 410 ]]; then # the lock is lost, so acquire it again
       rm -f "$dir/grant"
-      [ "$code" = 410 ] || request DELETE $((ttl / 3)) # the work has stopped, but the lease may still block the lock
       new_lease
+    elif [[ $state = releasing ]]; then
+      [[ $code =~ ^(000|429|5) ]] || new_lease
+    elif [[ $deadline && $now -ge $deadline ]]; then
+      # A deadline that has passed is final, whatever the response says. The lease may still block the lock.
+      rm -f "$dir/grant"
+      state=releasing delay_ms=0
     elif [[ $code = 20[01] ]]; then
       jq -c '[.state, .token, .at_ms, .valid_for_ms]' "$dir/response" >"$dir/fields" || true
       read -r fields <"$dir/fields" || true

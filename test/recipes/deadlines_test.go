@@ -162,6 +162,7 @@ func TestLockScript_WhileWorking_LosesLockOnlyAtDeadlineOr410(t *testing.T) {
 		"renewal succeeds after the deadline": {
 			grant,
 			{method: "PUT", after: "working", takes: validFor, status: 200, body: grantJSON(1, 0, scriptedTTL)},
+			{method: "DELETE", status: 503, body: "{}"},
 			{method: "DELETE", status: 200, body: "{}"}, // or the script would queue behind its own lease
 			nextGrant,
 		},
@@ -203,13 +204,17 @@ func TestHoldScript_StreamOlderThanTenTTLs_IsReopened(t *testing.T) {
 	})
 }
 
-// A cluster that has lost its state grants the lock again, and someone else may have held it in between.
-func TestHoldScript_ResumesWithAnotherToken_StopsCommand(t *testing.T) {
+// A cluster that has lost its state treats the request as new, and someone else may have had the lock in between.
+func TestHoldScript_ResumesWithoutItsGrant_StopsCommand(t *testing.T) {
 	t.Parallel()
 	aging := grantJSON(1, 0, scriptedTTL) + `{"event":"keepalive","at_ms":6000001,"valid_for_ms":600000}` + "\n"
-	term := openScriptedTerminal(t, exchange{method: "POST", status: 200, body: aging},
-		exchange{method: "POST", status: 200, body: grantJSON(2, 0, scriptedTTL)})
-	term.do("./hold.sh a -- sleep 600; echo $?", "sleep stopped: the lock was lost and granted again", "76")
+	for name, event := range map[string]string{"another token": grantJSON(2, 0, scriptedTTL), "queued": `{"event":"queued"}` + "\n"} {
+		t.Run(name, func(t *testing.T) {
+			term := openScriptedTerminal(t, exchange{method: "POST", status: 200, body: aging},
+				exchange{method: "POST", status: 200, body: event})
+			term.do("./hold.sh a -- sleep 600; echo $?", "sleep stopped: the cluster no longer knows the grant", "76")
+		})
+	}
 }
 
 const invalidResponse = "invalid response: … is not a number"
