@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"net/url"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -18,10 +19,14 @@ type dialedConn struct {
 
 func (dialedConn) Close() error { return nil }
 
-// newTestBalancer returns a balancer for which every host name resolves to three addresses. Dials to the address
-// unreachable get no response, and all others succeed.
-func newTestBalancer(unreachable string) *balancer {
-	lb := newBalancer("")
+// newTestBalancer returns a balancer for port 1 of the given hosts, each of which resolves to three addresses. Dials to
+// the address unreachable get no response, and all others succeed.
+func newTestBalancer(unreachable string, hosts ...string) *balancer {
+	var urls []*url.URL
+	for _, host := range hosts {
+		urls = append(urls, &url.URL{Scheme: "http", Host: host + ":1"})
+	}
+	lb := newBalancer("", urls...)
 	lb.lookupHost = func(context.Context, string) ([]string, error) {
 		return []string{"10.0.0.1", "10.0.0.2", "10.0.0.3"}, nil
 	}
@@ -35,14 +40,28 @@ func newTestBalancer(unreachable string) *balancer {
 	return lb
 }
 
-// dialedAddress dials port 1 of a host and returns the address that it connected to.
-func (b *balancer) dialedAddress(t *testing.T, host string) string {
+// setKnownAddrs makes ips the known addresses of the first server, in this order.
+func (b *balancer) setKnownAddrs(ips ...string) *[]endpoint {
+	addrs := new([]endpoint)
+	for _, ip := range ips {
+		*addrs = append(*addrs, endpoint{b.servers[0], ip})
+	}
+	b.servers[0].ips.Store(&ips)
+	b.addrs.Store(addrs)
+	return addrs
+}
+
+// dialedAddress dials and returns the address that it connected to.
+func (b *balancer) dialedAddress(t *testing.T) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	conn, err := b.dial(ctx, "tcp", host+":1")
+	conn, err := b.dial(ctx, "tcp", "")
 	if err != nil {
 		t.Fatal(err)
+	}
+	if wrapped, ok := conn.(*serverConn); ok {
+		conn = wrapped.Conn
 	}
 	return conn.(dialedConn).address
 }
@@ -51,9 +70,9 @@ func TestDial_MultipleAddresses_SpreadsClients(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		used := map[string]bool{}
 		for range 100 {
-			lb := newTestBalancer("")
-			first := lb.dialedAddress(t, "locks.example.com")
-			if again := lb.dialedAddress(t, "locks.example.com"); again != first {
+			lb := newTestBalancer("", "locks.example.com")
+			first := lb.dialedAddress(t)
+			if again := lb.dialedAddress(t); again != first {
 				t.Fatalf("one client uses %s and then %s", first, again)
 			}
 			used[first] = true
@@ -68,8 +87,8 @@ func TestDial_MultipleAddresses_SpreadsClients(t *testing.T) {
 func TestDial_AddressUnreachable_FailsOverQuickly(t *testing.T) {
 	for dnsWorks, want := range map[bool]time.Duration{true: dialFallbackDelay, false: 2 * dialFallbackDelay} {
 		synctest.Test(t, func(t *testing.T) {
-			lb := newTestBalancer("10.0.0.2:1")
-			lb.addrs.Store(&[]string{"10.0.0.2", "10.0.0.3", "10.0.0.1"})
+			lb := newTestBalancer("10.0.0.2:1", "locks.example.com")
+			lb.setKnownAddrs("10.0.0.2", "10.0.0.3", "10.0.0.1")
 			if !dnsWorks {
 				lb.lookupHost = func(ctx context.Context, _ string) ([]string, error) {
 					<-ctx.Done()
@@ -77,7 +96,7 @@ func TestDial_AddressUnreachable_FailsOverQuickly(t *testing.T) {
 				}
 			}
 			began := time.Now()
-			got := lb.dialedAddress(t, "locks.example.com")
+			got := lb.dialedAddress(t)
 			if took := time.Since(began); got != "10.0.0.3:1" || took != want {
 				t.Errorf("DNS works: %v; connected to %s after %v, want 10.0.0.3:1 after %v", dnsWorks, got, took, want)
 			}
@@ -86,7 +105,7 @@ func TestDial_AddressUnreachable_FailsOverQuickly(t *testing.T) {
 }
 
 func TestDial_AllAddressesFail_ReturnsCause(t *testing.T) {
-	lb := newTestBalancer("")
+	lb := newTestBalancer("", "locks.example.com")
 	lb.dialAddr = func(context.Context, string, string) (net.Conn, error) {
 		return nil, &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
 	}
@@ -100,7 +119,7 @@ func TestDial_AllAddressesFail_ReturnsCause(t *testing.T) {
 func TestTransport_Localhost_IsNotLookedUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for unreachable, want := range map[string]string{"[::1]:1": "127.0.0.1:1", "127.0.0.1:1": "[::1]:1"} {
-			if got := newTestBalancer(unreachable).dialedAddress(t, "localhost"); got != want {
+			if got := newTestBalancer(unreachable, "localhost").dialedAddress(t); got != want {
 				t.Errorf("with %s unreachable, localhost leads to %s, want %s", unreachable, got, want)
 			}
 		}

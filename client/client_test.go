@@ -81,7 +81,7 @@ func TestNew_Address_DeterminesWhetherSidecarIsRemote(t *testing.T) {
 		"": false, "http://localhost:5625": false, "http://127.0.0.1:1": false, "http://127.8.9.1": false, "http://[::1]:1": false,
 		"http://[::ffff:127.0.0.1]": false, "unix:///run/x.sock": false, "http://10.0.0.1": true, "https://sidelock.example": true,
 	} {
-		if c, err := New(base); err != nil || c.sidecarIsRemote != want {
+		if c, err := New(base); err != nil || c.canFailOver != want {
 			t.Errorf("%q: far is not %v, %v", base, want, err)
 		}
 	}

@@ -31,7 +31,7 @@ const (
 	// failoverDelayPerHold limits how often holds move between sidecars. The client fails over only if the age of the
 	// pipeline exceeds this delay multiplied by the number of its holds.
 	failoverDelayPerHold = time.Millisecond
-	// maxSidecarsTriedOnOverload is how many other remote sidecars the client tries if an overloaded one rejects its
+	// maxSidecarsTriedOnOverload is how many other sidecars the client tries if an overloaded one rejects its
 	// pipeline. After that, it falls back to unary mode, which uses separate HTTP requests.
 	maxSidecarsTriedOnOverload = 3
 	// maxUnaryFallbackDuration is the longest time that the client stays in unary mode before it tries full duplex again.
@@ -120,19 +120,19 @@ func (cm *connManager) maybeOpenPipeline() {
 // risk. The caller must hold mu.
 func (cm *connManager) isPipelineUnresponsive() bool {
 	limit := min(maxSidecarSilence, maxMissedKeepAlives*cm.keepAliveInterval)
-	// Give up on a remote sidecar sooner, because there may be another one to fail over to.
+	// Give up sooner if there may be another sidecar to fail over to.
 	return cm.activePipeline.timeAwaitingResponse > limit ||
-		cm.client.sidecarIsRemote && cm.activePipeline.timeAwaitingResponse > limit/2
+		cm.client.canFailOver && cm.activePipeline.timeAwaitingResponse > limit/2
 }
 
 // failOver starts moving the holds on p to another sidecar. It is called when the current sidecar is overloaded,
 // draining or partitioned from its cluster.
 //
-// It does nothing if the sidecar is local, because there is no other. It also does nothing if p was opened only
+// It does nothing if the client has only a local sidecar. It also does nothing if p was opened only
 // recently. That keeps many holds from moving back and forth between sidecars; see [failoverDelayPerHold]. The caller
 // must hold mu.
 func (cm *connManager) failOver(p *pipeline) {
-	if p == cm.activePipeline && cm.client.sidecarIsRemote &&
+	if p == cm.activePipeline && cm.client.canFailOver &&
 		cm.client.now().since(p.openedAt) > time.Duration(p.holdCount)*failoverDelayPerHold {
 		p.needsReplacement = true
 		cm.maybeOpenPipeline()
@@ -191,7 +191,7 @@ func (cm *connManager) handlePipelineClosed(p *pipeline, err error) {
 	cm.resyncingAfterPause = cm.resyncingAfterPause && cm.activePipeline != nil
 	if errors.Is(err, errPipelineUnsupported) ||
 		errors.Is(err, ErrTooManyRequests) &&
-			(!cm.client.sidecarIsRemote || cm.consecutiveFailures >= maxSidecarsTriedOnOverload) {
+			(!cm.client.canFailOver || cm.consecutiveFailures >= maxSidecarsTriedOnOverload) {
 		cm.unaryFallbackDuration = min(maxUnaryFallbackDuration, max(time.Second, 2*cm.unaryFallbackDuration))
 		cm.unaryFallbackUntil = time.Now().Add(cm.unaryFallbackDuration)
 		cm.reconnectAt = time.Time{}

@@ -162,7 +162,7 @@ func TestFailover_CentralSidecarsOverloaded_TriesNext(t *testing.T) {
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		f := &grantingSidecar{t: t}
 		c := f.newClient(s)
-		c.sidecarIsRemote = true
+		c.canFailOver = true
 		var pipes atomic.Int64
 		s.Server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			switch {

@@ -38,7 +38,7 @@ func describeConn(conn net.Conn) string {
 	switch conn := conn.(type) {
 	case *unixConn:
 		return conn.socketID
-	case *net.TCPConn, *tls.Conn:
+	case *net.TCPConn, *serverConn, *tls.Conn:
 		return socketid.TCP(conn.LocalAddr(), conn.RemoteAddr())
 	}
 	return ""

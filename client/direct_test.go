@@ -66,8 +66,10 @@ func TestSocketHeader_TCP_SentOnlyWithOwnTransport(t *testing.T) {
 		echoSocketHeader(w, r)
 	}))
 	defer server.Close()
-	if got, want := sentSocketHeader(t, mustNew(t, server.URL)), <-described; got != want {
-		t.Errorf("got %q, want %q", got, want)
+	for _, base := range []string{server.URL, server.URL + "," + server.URL} {
+		if got, want := sentSocketHeader(t, mustNew(t, base)), <-described; got != want {
+			t.Errorf("%s: got %q, want %q", base, got, want)
+		}
 	}
 	if got := sentSocketHeader(t, mustNew(t, server.URL, WithTransport(&http.Transport{}))); got != "" {
 		t.Errorf("a connection of the program's transport is described as %q", got)

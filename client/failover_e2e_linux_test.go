@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strings"
 	"testing"
 	"time"
 
@@ -73,10 +74,28 @@ func awaitHoldingSidecar(t *testing.T, g *testcluster.Cluster, l *Lock, accept f
 	return keeper, context.Cause(l.Context())
 }
 
-// The lock uses the same grace period as `sidelock run`.
 func TestFailover_CentralSidecarFails_LockMovesBeforeDeadline(t *testing.T) {
 	t.Parallel()
 	g, c := startCentralCluster(t)
+	checkLockSurvivesFaults(t, g, c)
+}
+
+// The entries are loopback addresses, so the connections are direct, and closing one could release the lock.
+func TestFailover_ListedSidecarFails_LockMovesBeforeDeadline(t *testing.T) {
+	t.Parallel()
+	g := testcluster.NewUnstartedWithLinks(t, 3, "--drain-timeout", "1m")
+	var entries []string
+	for _, n := range g.Nodes {
+		n.Start()
+		entries = append(entries, n.API)
+	}
+	g.AwaitReady()
+	checkLockSurvivesFaults(t, g, mustNew(t, strings.Join(entries, ",")))
+}
+
+// checkLockSurvivesFaults makes the sidecar in use fail in several ways. The lock uses the same grace period as
+// `sidelock run`.
+func checkLockSurvivesFaults(t *testing.T, g *testcluster.Cluster, c *Client) {
 	const ttl = 10 * time.Second
 	options := LockOptions{TTL: ttl, Grace: ttl/5 + defaultGrace(ttl)}
 	lock := mustHold(t, c, "job", options)

@@ -46,7 +46,7 @@ type readPipeline struct {
 	requestsReady notifier
 
 	// The remaining fields are guarded by manager.mu.
-	balancerAddrs *[]string // the balancer's address list at the first response; nil before it
+	balancerAddrs *[]endpoint // the balancer's address list at the first response; nil before it
 	unsentLines   bytes.Buffer
 	unsent        map[readTarget]*pipelinedRead // reads of which no byte has left unsentLines
 	pending       map[uint64]*pipelinedRead     // reads without a response, by ID

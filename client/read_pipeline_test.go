@@ -198,8 +198,7 @@ func TestReadPipeline_Interrupted_FallsBackToPlainRequest(t *testing.T) {
 
 func TestReadPipeline_ClientFailsOver_Reconnects(t *testing.T) {
 	runWithReadSidecar(t, func(_ *testing.T, s *readSidecar) {
-		addrs := &[]string{"10.0.0.1", "10.0.0.2"}
-		s.client.balancer.addrs.Store(addrs)
+		addrs := s.client.balancer.setKnownAddrs("10.0.0.1", "10.0.0.2")
 		s.read(15, 0)
 		s.client.balancer.rotateAddrs(addrs)
 		s.read(15, 0)
@@ -209,7 +208,7 @@ func TestReadPipeline_ClientFailsOver_Reconnects(t *testing.T) {
 
 func TestReadPipeline_DeadlineExceeded_FailsOverLikePlainRequest(t *testing.T) {
 	runWithReadSidecar(t, func(t *testing.T, s *readSidecar) {
-		s.client.balancer.addrs.Store(&[]string{"10.0.0.1", "10.0.0.2"})
+		s.client.balancer.setKnownAddrs("10.0.0.1", "10.0.0.2")
 		s.read(readsBeforePipeline, 0)
 		s.beforeRespond.Store(new(func() { time.Sleep(readPipelineTimeout / 2) }))
 		ctx, cancel := context.WithTimeout(background, readPipelineTimeout/5)
@@ -217,7 +216,7 @@ func TestReadPipeline_DeadlineExceeded_FailsOverLikePlainRequest(t *testing.T) {
 		if _, err := s.client.GetElection(ctx, "a"); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("got %v, want %v", err, context.DeadlineExceeded)
 		}
-		if addr := (*s.client.balancer.addrs.Load())[0]; addr != "10.0.0.2" {
+		if addr := (*s.client.balancer.addrs.Load())[0].ip; addr != "10.0.0.2" {
 			t.Errorf("the client still uses %s", addr)
 		}
 		s.read(1, readPipelineTimeout)

@@ -165,7 +165,7 @@ func (c *Client) dialTLS(ctx context.Context, network, address string) (net.Conn
 		return nil, err
 	}
 	config := c.tlsFiles.config.Load().Clone()
-	config.ServerName, _, _ = net.SplitHostPort(address) // net/http always includes the port
+	config.ServerName = c.balancer.serverOf(socket).url.Hostname()
 	if trace := httptrace.ContextClientTrace(ctx); trace != nil && trace.TLSHandshakeStart != nil {
 		trace.TLSHandshakeStart() // for pipeline.withOpenTimeouts; net/http calls it only after this dial
 	}

@@ -2,6 +2,7 @@ package client
 
 import (
 	"net"
+	"net/url"
 	"syscall"
 	"testing"
 	"time"
@@ -16,7 +17,7 @@ func TestTransport_DeadPeer_IsDetectedByTCPKeepAlive(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	lb := newBalancer("")
+	lb := newBalancer("", &url.URL{Scheme: "http", Host: l.Addr().String()})
 	lb.Timeout = testenv.Timeout
 	conn, err := lb.dial(t.Context(), "tcp", l.Addr().String())
 	if err != nil {
