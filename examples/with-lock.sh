@@ -10,6 +10,7 @@ usage() { sed -n 's/^# Run:/usage:/p' "$0" >&2 && exit 2; }
 [[ ${2-} =~ ^[0-9]+$ && " $* " == *" -- "?* ]] || usage
 server=${SIDELOCK_SERVER:-http://localhost:5625}
 server=${server%/}
+[[ $server != *,* ]] || { echo "SIDELOCK_SERVER must be one address, not a list" >&2; exit 2; }
 # Without a scheme, curl sends the API key in plain text, which is safe only on loopback.
 [[ $server =~ ^https?://|^(localhost|127(\.[0-9]+){3}|\[::1\]):[0-9]+$ ]] ||
   { echo "SIDELOCK_SERVER must start with http:// or https://" >&2; exit 2; }

@@ -2,6 +2,7 @@
 # events. Reconnecting with the same lease preserves its claim across a sidecar restart.
 name=${NAME:-$HOSTNAME}
 server=${SIDELOCK_SERVER:-localhost:5625}
+case $server in *,*) echo "SIDELOCK_SERVER must be one address, not a list" >&2 && exit 2 ;; esac
 # The connection to the replica's own sidecar is direct, so closing it may resign the leadership immediately.
 socket=
 [ -n "${SIDELOCK_SERVER:-}" ] || socket=direct

@@ -223,6 +223,19 @@ func TestExamples_RemoteAddressWithoutScheme_IsRejected(t *testing.T) {
 	}
 }
 
+func TestExamples_AddressList_IsRejected(t *testing.T) {
+	t.Parallel()
+	app, err := filepath.Abs("../../deploy/compose/app.sh")
+	if err != nil {
+		t.Fatal(err)
+	}
+	term := openTerminal(t, testcluster.Start(t, 1), "APP="+app, "SIDELOCK_SERVER=http://localhost:1,http://localhost:2")
+	commands := []string{"./history.sh a", "./hold.sh a -- true", "./lock.sh locks/a 1", "./with-lock.sh a 0 -- true", `sh "$APP"`}
+	for _, command := range commands {
+		term.do(command+" 2>&1; echo $?", "SIDELOCK_SERVER must be one address, not a list", "2")
+	}
+}
+
 func TestExamples_AddressWithTrailingSlash_Works(t *testing.T) {
 	t.Parallel()
 	app, err := filepath.Abs("../../deploy/compose/app.sh")
