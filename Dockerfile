@@ -31,16 +31,17 @@ USER 65532:65532
 # A new volume inherits the ownership of this directory.
 COPY --from=empty --chown=65532:65532 /data /data
 VOLUME /data
+# The SIDELOCK_DEFAULT_ variables rank below every setting of the user, including the configuration file.
 # The API listens only on loopback, for containers that share the network namespace. Port 5626 is for peers, and 5627
 # serves read-only probes and metrics.
 # The data directory is a subdirectory of the volume, so that the sidecar owns it exclusively and an operator can rename
 # it during recovery, which is impossible for a mount point.
 # TMPDIR is set because `sidelock dev` needs temporary files and the image has no /tmp.
-ENV SIDELOCK_DATA_DIR=/data/node \
-    SIDELOCK_OPS_ADDR=:5627 \
+ENV SIDELOCK_DEFAULT_DATA_DIR=/data/node \
+    SIDELOCK_DEFAULT_OPS_ADDR=:5627 \
     TMPDIR=/data
 EXPOSE 5626 5627
-HEALTHCHECK --interval=5s --timeout=3s --start-period=30s CMD ["/sidelock", "status", "--ready", "--server", "http://127.0.0.1:5627"]
+HEALTHCHECK --interval=5s --timeout=3s --start-period=30s CMD ["/sidelock", "status", "--ready"]
 ENTRYPOINT ["/sidelock"]
 CMD ["serve"]
 

@@ -17,6 +17,12 @@ type command interface {
 // signalHandler is a command that receives from invocation.shutdownSignals itself.
 type signalHandler interface{ handlesSignals() }
 
+// envIgnorer is a command whose flags must not be set by environment variables in some cases.
+type envIgnorer interface {
+	// ignoresEnv is called after the command line is parsed. onCommandLine reports whether a flag is on it.
+	ignoresEnv(env environment, onCommandLine func(flag string) bool) bool
+}
+
 // argumentReceiver must be implemented by every command whose usage line has positional arguments.
 type argumentReceiver interface {
 	// setArguments is called before Run if there are arguments. Their number matches the usage line.
@@ -40,7 +46,12 @@ func (inv *invocation) newCommand(impl command, cmd *cobra.Command) *cobra.Comma
 		cmd.ValidArgsFunction = cobra.NoFileCompletions
 	}
 	cmd.Args = validateArguments
-	cmd.PreRunE = func(*cobra.Command, []string) error { return inv.flags.Load(cmd.Flags(), inv.env) }
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		if c, ok := impl.(envIgnorer); ok && c.ignoresEnv(inv.env, cmd.Flags().Changed) {
+			return inv.flags.Load(cmd.Flags(), nil)
+		}
+		return inv.flags.Load(cmd.Flags(), inv.env)
+	}
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		inv.commandPath = cmd.CommandPath()
 		if cmd.Name() != "serve" && cmd.Name() != "doctor" { // these two print warnings in their own format

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"encoding/pem"
+	"errors"
 	"io"
 	"log"
 	"net/http"
@@ -10,6 +11,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/sidelock/sidelock/raftnode"
 )
 
 const (
@@ -181,6 +184,7 @@ func TestAdminClient_PrefersSocketUnlessKeyIsExplicit(t *testing.T) {
 		"a directory":                      {nil, []string{"--data-dir", none}, true},
 		"a directory, and a key left over": {[]string{"SIDELOCK_API_KEY=" + testKey}, []string{"--data-dir", none}, true},
 		"both left over":                   {[]string{"SIDELOCK_API_KEY=" + testKey, "SIDELOCK_DATA_DIR=" + none}, nil, true},
+		"the image's default, and a key":   {[]string{"SIDELOCK_API_KEY=" + testKey, "SIDELOCK_DEFAULT_DATA_DIR=" + none}, nil, false},
 		"a directory left over, and a key": {[]string{"SIDELOCK_DATA_DIR=" + none}, []string{"--api-key-file", key}, false},
 	} {
 		out := invoke(t, append(c.env, "SIDELOCK_SERVER="+k.URL),
@@ -226,5 +230,39 @@ func TestAdminClient_SocketOfOtherCluster_IsRejected(t *testing.T) {
 	}
 	if got := local.requests(); len(got) > 0 {
 		t.Errorf("the local cluster received %q", got)
+	}
+}
+
+func TestDataDir_OtherCommands_FindItLikeServe(t *testing.T) {
+	t.Parallel()
+	const dir = "/nonexistent"
+	variable, image := "SIDELOCK_DATA_DIR="+dir+"/variable", "SIDELOCK_DEFAULT_DATA_DIR="+dir+"/image"
+	file := "SIDELOCK_CONFIG=" + writeConfigFile(t, "data-dir: "+dir+"/file\nflag-of-next-release: 1\n")
+	missingFile := "SIDELOCK_CONFIG=" + dir + "/none.yaml"
+	for name, c := range map[string]struct {
+		env  []string
+		want string
+	}{
+		"variable":                  {[]string{variable, file, image}, dir + "/variable"},
+		"variable and invalid file": {[]string{variable, "SIDELOCK_CONFIG=" + writeConfigFile(t, "data-dir: []"), image}, dir + "/variable"},
+		"file":                      {[]string{"SIDELOCK_DATA_DIR=", file, image}, dir + "/file"},
+		"unrelated file":            {[]string{"SIDELOCK_CONFIG=" + writeConfigFile(t, "voters: 5"), image}, dir + "/image"},
+		"image":                     {[]string{image}, dir + "/image"},
+		"missing file":              {[]string{missingFile, image}, "failed to look up data-dir in SIDELOCK_CONFIG"},
+	} {
+		for _, command := range []string{"leave", "limits --max-state-mib 2", "recover --show", "status --ready"} {
+			t.Run(name+"/"+command, func(t *testing.T) {
+				t.Parallel()
+				var stderr strings.Builder
+				app := App{Recover: func(dir, _ string, _ func(raftnode.RecoverySourceDir) error) (raftnode.RecoveryResult, error) {
+					return raftnode.RecoveryResult{}, errors.New(dir)
+				}}
+				inv := &invocation{app: app, env: newEnvironment(c.env), host: newFakeHost(), stdout: io.Discard, stderr: &stderr}
+				if code := runCommandLine(strings.Fields(command), inv); code != ExitFailed {
+					t.Errorf("exit code %d", code)
+				}
+				mustContain(t, stderr.String(), c.want)
+			})
+		}
 	}
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -102,6 +103,30 @@ func TestUsage_WrongCommand_ExitsWithTwo(t *testing.T) {
 		out := invoke(t, nil, args...)
 		if out.code != ExitUsage || out.served || out.stderr == "" {
 			t.Errorf("%v: exit code %d, served %v, said %q", args, out.code, out.served, out.stderr)
+		}
+	}
+}
+
+func TestFlags_ImageDefaults_RankBelowEverySetting(t *testing.T) {
+	image := []string{"SIDELOCK_DEFAULT_DATA_DIR=/image", "SIDELOCK_DEFAULT_OPS_ADDR=:1"}
+	file := writeConfigFile(t, "data-dir: /file\nops-addr: :2\n")
+	for name, c := range map[string]struct {
+		env, args        []string
+		dataDir, opsAddr string
+	}{
+		"nothing":         {nil, nil, "/image", ":1"},
+		"unrelated file":  {nil, []string{"--config", writeConfigFile(t, "voters: 5")}, "/image", ":1"},
+		"empty variables": {[]string{"SIDELOCK_DATA_DIR=", "SIDELOCK_OPS_ADDR="}, nil, "/image", ":1"},
+		"file as a flag":  {nil, []string{"--config", file}, "/file", ":2"},
+		"file":            {[]string{"SIDELOCK_CONFIG=" + file}, nil, "/file", ":2"},
+		"variables":       {[]string{"SIDELOCK_DATA_DIR=/env", "SIDELOCK_OPS_ADDR=:3"}, nil, "/env", ":3"},
+		"flags":           {nil, []string{"--data-dir=/flag", "--ops-addr=:4"}, "/flag", ":4"},
+		"empty default":   {[]string{"SIDELOCK_DEFAULT_OPS_ADDR="}, nil, "/image", ""},
+	} {
+		got := mustServe(t, slices.Concat(image, c.env), append(c.args, "--bootstrap-expect=1")...)
+		if got.DataDir != c.dataDir || got.OpsAddr != c.opsAddr || len(got.Warnings) > 0 {
+			t.Errorf("%s: got %q, %q and warnings %q, want %q and %q", name, got.DataDir, got.OpsAddr, got.Warnings,
+				c.dataDir, c.opsAddr)
 		}
 	}
 }

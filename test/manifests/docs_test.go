@@ -26,7 +26,8 @@ func TestDocs_EnvironmentVariables_Exist(t *testing.T) {
 	f := loadServerFacts(t)
 	for _, page := range docPages {
 		for _, name := range envVarRE.FindAllString(readFile(t, page), -1) {
-			if name != "SIDELOCK_SERVER" && !f.serveFlags[flagForEnv(name)] { // clients read SIDELOCK_SERVER
+			withoutFlag := name == "SIDELOCK_SERVER" || name == "SIDELOCK_PEER_SECRET" || imageEnv()[name] != ""
+			if !withoutFlag && !f.serveFlags[flagForEnv(name)] {
 				t.Errorf("%s: %s is no setting of serve", page, name)
 			}
 		}
@@ -53,12 +54,14 @@ func TestDockerfile_MatchesManifests(t *testing.T) {
 			t.Errorf("%s does not say %s", file, text)
 		}
 	}
-	env := map[string]string{}
-	for _, m := range regexp.MustCompile(`(SIDELOCK_\w+)=(\S+)`).FindAllStringSubmatch(dockerfile, -1) {
-		env[m[1]] = m[2]
-	}
-	if !maps.Equal(env, imageEnv()) {
-		t.Errorf("the image sets %v, but the manifests rely on %v", env, imageEnv())
+	for _, file := range []string{"../../Dockerfile", "../kubernetes/build"} { // the script builds its own image
+		env := map[string]string{}
+		for _, m := range regexp.MustCompile(`(SIDELOCK_\w+)=(\S+)`).FindAllStringSubmatch(readFile(t, file), -1) {
+			env[m[1]] = m[2]
+		}
+		if !maps.Equal(env, imageEnv()) {
+			t.Errorf("%s sets %v, but the manifests rely on %v", file, env, imageEnv())
+		}
 	}
 }
 

@@ -71,7 +71,11 @@ func (c *cluster) variables(w workload, name, peer string) []string {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	for _, flag := range []string{"data-dir", "peer-secret-file", "api-tls-cert", "api-tls-key", "api-auth-file",
+	dataDir := "data-dir"
+	if _, set := own[envForFlag(dataDir)]; !set {
+		dataDir = "default-data-dir" // the manifest relies on the image
+	}
+	for _, flag := range []string{dataDir, "peer-secret-file", "api-tls-cert", "api-tls-key", "api-auth-file",
 		"api-client-ca"} {
 		path, set := own[envForFlag(flag)]
 		if !set {
@@ -92,7 +96,7 @@ func (c *cluster) variables(w workload, name, peer string) []string {
 	own[envForFlag("join")] = "file:" + c.names()
 	own[envForFlag("peer-addr")], own[envForFlag("ops-addr")], own[envForFlag("api-addr")] = peer, "127.0.0.1:0", "127.0.0.1:0"
 	own["KUBERNETES_SERVICE_HOST"], own["PATH"] = "10.96.0.1", os.Getenv("PATH")
-	if err := os.MkdirAll(filepath.Dir(own[envForFlag("data-dir")]), 0o700); err != nil {
+	if err := os.MkdirAll(filepath.Dir(own[envForFlag(dataDir)]), 0o700); err != nil {
 		c.t.Fatal(err)
 	}
 	var env []string

@@ -73,7 +73,7 @@ type podInfo struct{ name, ip, zone string }
 
 // imageEnv returns the settings that the container image provides.
 func imageEnv() map[string]string {
-	return map[string]string{"SIDELOCK_DATA_DIR": "/data/node", "SIDELOCK_OPS_ADDR": ":5627"}
+	return map[string]string{"SIDELOCK_DEFAULT_DATA_DIR": "/data/node", "SIDELOCK_DEFAULT_OPS_ADDR": ":5627"}
 }
 
 // sidecarEnv returns the variables of the sidecar in the pod p, including those of its image.
@@ -105,7 +105,7 @@ func (w workload) flagValue(flag string) string {
 			return w.expandEnvRefs(e.Value)
 		}
 	}
-	return imageEnv()[name]
+	return imageEnv()[envForFlag("default-"+flag)]
 }
 
 // expandEnvRefs replaces $(NAME) by the value of that variable, as the kubelet does.
