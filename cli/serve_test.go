@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
+	"os"
 	"path/filepath"
 	"reflect"
 	"strings"
@@ -352,5 +353,20 @@ func TestServe_BadAuditLogPath_IsRejected(t *testing.T) {
 			t.Errorf("%s: exit code %d, want %d", path, out.code, ExitUsage)
 		}
 		mustContain(t, out.stderr, "--audit-log", filepath.Dir(path))
+	}
+}
+
+func TestServe_PermissionDenied_NamesUID(t *testing.T) {
+	for _, format := range []string{logging.FormatText, logging.FormatJSON} {
+		stderr := newOutputBuffer()
+		serve := func(context.Context, config.Serve, *slog.Logger) error {
+			return &os.PathError{Op: "mkdir", Path: "/data/node", Err: os.ErrPermission}
+		}
+		inv := &invocation{app: App{Serve: serve}, env: newEnvironment([]string{"HOME=/h"}), stdout: io.Discard, stderr: stderr,
+			host: newFakeHost()}
+		if code := runCommandLine([]string{"serve", "--log-format", format}, inv); code != ExitFailed {
+			t.Errorf("%s: exit code %d", format, code)
+		}
+		mustContain(t, stderr.String(), "/data/node: permission denied", fmt.Sprintf("UID %d; give", os.Geteuid()))
 	}
 }

@@ -28,6 +28,9 @@ const generateSecretHint = "generate one with: openssl rand -base64 32"
 // loadSecret builds a tlsState from a file with one secret per line.
 func loadSecret(file string) (*tlsState, error) {
 	content, err := reload.ReadFile(file)
+	if errors.Is(err, os.ErrPermission) { // the file may be right, and a new secret would lock this node out
+		return nil, fmt.Errorf("the peer secret file cannot be read: %w", err)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("the peer secret file cannot be read: %w; correct --peer-secret-file, or %s", err,
 			generateSecretHint)
