@@ -116,13 +116,14 @@ func TestRun_ExportsTokenAndLockName(t *testing.T) {
 	p.awaitExit()
 }
 
-func TestRun_APIKey_IsNotPassedToCommand(t *testing.T) {
+func TestRun_Secrets_AreNotPassedToCommand(t *testing.T) {
 	t.Parallel()
 	s := newFakeSidecar(t)
-	cmd := &exec.Cmd{Env: append(os.Environ(), apiKeyEnvVar+"="+testKey)}
-	p := startSidelockWith(t, cmd, s, append([]string{"run", "nightly"}, shellArgs("echo key: ${SIDELOCK_API_KEY-none}")...)...)
+	cmd := &exec.Cmd{Env: append(os.Environ(), apiKeyEnvVar+"="+testKey, peerSecretPair)}
+	p := startSidelockWith(t, cmd, s, append([]string{"run", "nightly"},
+		shellArgs("echo key: ${SIDELOCK_API_KEY-none}, secret: ${SIDELOCK_PEER_SECRET-none}")...)...)
 	s.nextStream(t).grantLock(17, longTTL, longTTL)
-	p.out.await(t, `key: none\n`)
+	p.out.await(t, `key: none, secret: none\n`)
 	close(s.nextRelease(t).proceed)
 	p.awaitExit()
 }

@@ -19,6 +19,8 @@ func (cfg *Serve) LoadPeerCredentials(ctx context.Context, log *slog.Logger) (*m
 	switch {
 	case cfg.PeerSecretFile != "":
 		return mtls.FromSecret(ctx, cfg.PeerSecretFile, log, mtls.WithAlarms(cfg.Alarms))
+	case cfg.peerSecret != "":
+		return mtls.FromSecretText(ctx, PeerSecretEnvVar, cfg.peerSecret, log)
 	case cfg.PeerTLSCert != "":
 		t, err := mtls.FromCertificates(ctx, cfg.PeerTLSCA, cfg.PeerTLSCert, cfg.PeerTLSKey, log, mtls.WithAlarms(cfg.Alarms))
 		if err == nil && cfg.ClusterName != "" && cfg.ClusterName != t.ClusterName() {

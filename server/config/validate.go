@@ -41,6 +41,8 @@ type Flags interface {
 	IsSet(flag string) bool
 	// Errorf returns an error that names the flag and the source of its value.
 	Errorf(flag, format string, args ...any) error
+	// VariableErrorf is like Errorf, for an environment variable that has no flag.
+	VariableErrorf(variable, format string, args ...any) error
 	// RequireTogether returns an error if only some of the flags are set.
 	RequireTogether(flags ...string) error
 }
@@ -63,6 +65,7 @@ func (cfg *Serve) Validate(flags Flags, env map[string]string, hostname func() (
 		v.BootstrapExpect = 1
 	}
 	v.DrainSingleNode = v.flags.IsSet("drain-timeout")
+	v.peerSecret = env[PeerSecretEnvVar]
 	peer, listeners := v.validateListenAddrs()
 	return errors.Join(
 		v.validateNodeName(),
@@ -151,20 +154,28 @@ func (v *validator) validateNameFlags() error {
 
 // validatePeerAuth checks that exactly one peer authentication mode is selected: a shared secret, certificates, or none.
 func (v *validator) validatePeerAuth() error {
+	const secretWithCertificates = "cannot be combined with --peer-tls-ca, --peer-tls-cert or --peer-tls-key: " +
+		"use either a secret or certificates"
 	certificates := v.PeerTLSCA != "" || v.PeerTLSCert != "" || v.PeerTLSKey != ""
+	_, hasSecretVar := v.env[PeerSecretEnvVar]
 	switch {
+	case hasSecretVar && v.peerSecret == "": // treating it as unset could disable authentication
+		return v.flags.VariableErrorf(PeerSecretEnvVar, "the value is empty: provide the secret, or unset the variable")
+	case hasSecretVar && v.PeerSecretFile != "":
+		return v.flags.Errorf("peer-secret-file", "%s is set too: unset one of them", PeerSecretEnvVar)
+	case hasSecretVar && certificates:
+		return v.flags.VariableErrorf(PeerSecretEnvVar, secretWithCertificates)
 	case v.PeerInsecure && v.peersUseTLS():
 		return v.flags.Errorf("peer-insecure", "cannot be combined with a peer secret or certificates, which enable TLS")
 	case certificates && v.PeerSecretFile != "":
-		return v.flags.Errorf("peer-secret-file",
-			"cannot be combined with --peer-tls-ca, --peer-tls-cert or --peer-tls-key: use either a secret or certificates")
+		return v.flags.Errorf("peer-secret-file", secretWithCertificates)
 	}
 	return v.flags.RequireTogether("peer-tls-ca", "peer-tls-cert", "peer-tls-key")
 }
 
 // peersUseTLS reports whether peers use TLS and therefore authenticate each other.
 func (v *validator) peersUseTLS() bool {
-	return v.PeerSecretFile != "" || v.PeerTLSCA != "" || v.PeerTLSCert != "" || v.PeerTLSKey != ""
+	return v.PeerSecretFile != "" || v.peerSecret != "" || v.PeerTLSCA != "" || v.PeerTLSCert != "" || v.PeerTLSKey != ""
 }
 
 // restrictLoopbackPeerPort keeps other users of this machine from bypassing the API keys through an unauthenticated

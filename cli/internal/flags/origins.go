@@ -43,6 +43,11 @@ func (o Origins) Errorf(flag, format string, args ...any) error {
 	return UsageError(where + fmt.Sprintf(format, args...))
 }
 
+// VariableErrorf returns a usage error about an environment variable that has no flag.
+func (Origins) VariableErrorf(variable, format string, args ...any) error {
+	return UsageError(variable + ": " + fmt.Sprintf(format, args...))
+}
+
 // CheckRange returns an error if a flag's value is outside the inclusive range from low to high.
 func CheckRange[T int | time.Duration](o Origins, flag string, value, low, high T) error {
 	if value < low || value > high {

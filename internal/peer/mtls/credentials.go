@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"fmt"
 	"log/slog"
 	"slices"
 	"strings"
@@ -66,6 +67,18 @@ func WithAlarms(alarms *alarm.Set) Option { return func(o *options) { o.alarms =
 func FromSecret(ctx context.Context, file string, log *slog.Logger, opts ...Option) (*Manager, error) {
 	return newManager(ctx, "peer secret", []string{file}, log, opts,
 		func(func() time.Time) (*tlsState, error) { return loadSecret(file) })
+}
+
+// FromSecretText is like [FromSecret], but takes the content of the file, which therefore never changes. Errors refer to
+// the text by the name source, and never quote it.
+func FromSecretText(ctx context.Context, source, text string, log *slog.Logger) (*Manager, error) {
+	return newManager(ctx, "peer secret", nil, log, nil, func(func() time.Time) (*tlsState, error) {
+		secrets, err := parseSecrets(text)
+		if err != nil {
+			return nil, fmt.Errorf("%s is not valid: %w", source, err)
+		}
+		return tlsStateFromSecrets(secrets)
+	})
 }
 
 // FromCertificates returns a Manager that trusts the nodes of this node's cluster that have a certificate from a CA

@@ -1,6 +1,7 @@
 package mtls
 
 import (
+	"fmt"
 	"log/slog"
 	"net"
 	"strings"
@@ -174,4 +175,20 @@ func TestVerifyIdentity_HandshakeRacesReload_UsesNewCredentials(t *testing.T) {
 	if s.Revalidate(left) == nil || s.VerifyIdentity(left, peer.Hello{}) == nil {
 		t.Error("a connection that was never secured is valid")
 	}
+}
+
+// A secret from a variable changes only with a restart, so nodes at consecutive steps of a rotation must connect.
+func TestRotation_SecretText_ConnectsAdjacentSteps(t *testing.T) {
+	runSimulated(t, func(t *testing.T, network *simnet.Net) {
+		nodes := []*testNode{startNode(t, network, "file", managerFromSecrets(t, oldSecret))}
+		for i, text := range []string{oldSecret, oldSecret + "\n" + newSecret, "# next\n" + newSecret + "\n" + oldSecret + "\n", newSecret} {
+			m, _, _ := openManager(t, func(log *slog.Logger) (*Manager, error) { return FromSecretText(t.Context(), "text", text, log) })
+			nodes = append(nodes, startNode(t, network, fmt.Sprint("step", i), m))
+			nodes[i].mustDial(nodes[i+1]).Close()
+			nodes[i+1].mustDial(nodes[i]).Close()
+		}
+		if _, err := nodes[0].dial(nodes[len(nodes)-1]); err == nil {
+			t.Error("the old secret is still accepted")
+		}
+	})
 }
