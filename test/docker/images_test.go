@@ -232,7 +232,7 @@ func addBuildCache(t *testing.T, l *layer) {
 // ensureCurlImage provides the image for the example applications, which need a shell and curl.
 func ensureCurlImage(t *testing.T) {
 	t.Helper()
-	ensureBaseImage(t, "curlimages/curl:8.16.0", []string{"ENV PATH=/bin"}, func(l *layer) {
+	ensureBaseImage(t, curlImage, []string{"ENV PATH=/bin"}, func(l *layer) {
 		l.addDir("/tmp", 0o1777)
 		l.addPrograms("sh", "curl", "sleep", "head", "base64", "mv", "chown")
 	})
@@ -295,6 +295,7 @@ const (
 	version       = "v0.0.0-test"
 	commit        = "0123456789abcdef"
 	image         = "sidelock:test"
+	curlImage     = "curlimages/curl:8.16.0"
 	buildStageTag = "sidelock:test-build"
 )
 
