@@ -22,7 +22,7 @@ func readinessServer(t *testing.T, dataDir string, ready bool) *httptest.Server 
 		if ready {
 			respond(w, 200, `{"ready":true}`)
 		} else {
-			respond(w, 503, `{"code":"node_not_ready","title":"Not ready","status":503,"detail":"waiting for peers"}`)
+			respond(w, 503, `{"code":"not_ready","title":"Not ready","status":503,"detail":"waiting for peers"}`)
 		}
 	}))
 	if dataDir != "" {

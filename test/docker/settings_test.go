@@ -123,7 +123,7 @@ func wantNoFailedRequests(t *testing.T, id, opsAddr string) {
 	mustRun(t, "docker", "exec", id, "sidelock", "status", "--ready")
 	for line := range strings.Lines(curlBeside(t, id, "--fail", opsAddr+"/metrics")) {
 		if strings.HasPrefix(line, "sidelock_requests_total") && !strings.Contains(line, `code="ok"`) &&
-			!strings.Contains(line, `code="node_not_ready"`) { // the node may have started slowly
+			!strings.Contains(line, `code="not_ready"`) { // the node may have started slowly
 			t.Errorf("a request failed: %s", line)
 		}
 	}
@@ -142,7 +142,7 @@ func testHealthCheck(t *testing.T) {
 	waiting := startContainer(t, append([]string{network, "--env=SIDELOCK_SERVER=localhost:5625", image, "serve"}, neverReady...)...)
 	moved := startContainer(t, network, "--env=SIDELOCK_SERVER=https://localhost:1", "--env=SIDELOCK_API_CA=/nonexistent", image,
 		"serve", "--api-addr=127.0.0.1:9625", "--peer-addr=127.0.0.1:9626", "--ops-addr=:9627")
-	awaitHealth(t, waiting, "node_not_ready")
+	awaitHealth(t, waiting, "not_ready")
 	awaitHealth(t, moved, healthy)
 	wantNoFailedRequests(t, first, "localhost:5627")
 }
