@@ -1,8 +1,11 @@
 package process
 
 import (
+	"fmt"
 	"math"
+	"os/exec"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -78,4 +81,36 @@ func TestAllExited_ReportsGroupOnceItIsEmpty(t *testing.T) {
 	if want := (groupLog{"created", "exited"}); !slices.Equal(log, want) {
 		t.Errorf("reported %v, want %v", log, want)
 	}
+}
+
+// While a helper in another group lingers, an unrelated process can get the ID of the command's empty group.
+func TestAllExited_GroupIDIsReused_IgnoresNewGroup(t *testing.T) {
+	testenv.Require(t, "bash")
+	bash, _ := exec.LookPath("bash")
+	ch, err := Start(Command{bash, []string{"bash", "-c", "set -m; sleep 1000 &"}}, nil, Stdio{}, new(groupLog))
+	if err != nil {
+		t.Fatal(err)
+	}
+	<-ch.Exited
+	reused := ch.PGID
+	if ch.AllExited() {
+		t.Fatal("the helper is still running, but counts as exited")
+	}
+	ch.SendSignal = func(pid int, s syscall.Signal) error {
+		if pid == reused || pid == -reused {
+			t.Errorf("sent signal %d to %d, which is no longer the command's", s, pid)
+			return syscall.EPERM
+		}
+		return syscall.Kill(pid, s)
+	}
+	if ch.GroupIsAlive() || ch.LacksSignalPermission() {
+		t.Error("the new group counts as the command's")
+	}
+	if got, want := ch.DescribeRemainingProcesses(), fmt.Sprint(ch.pidsOutsideGroup()); strings.Contains(got, "group") ||
+		!strings.Contains(got, want) {
+		t.Errorf("the remaining processes are %q, want only %s", got, want)
+	}
+	ch.Terminate()
+	ch.Kill()
+	testenv.Eventually(t, "the helper to exit", ch.AllExited)
 }

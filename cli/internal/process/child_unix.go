@@ -5,11 +5,16 @@ package process
 import (
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"syscall"
 
 	"golang.org/x/sys/unix"
 )
+
+// noGroup replaces [Child.PGID] once the group is empty. No process can have this ID, so a signal to it fails with ESRCH.
+// Zero would not do, because kill(2) takes that to mean the caller's own group.
+const noGroup = math.MaxInt32
 
 // KillGroup kills the process group led by leader.
 func KillGroup(leader *os.Process) error { return syscall.Kill(-leader.Pid, syscall.SIGKILL) }
@@ -152,7 +157,10 @@ func (ch *Child) AllExited() bool {
 	if !errors.Is(ch.SendSignal(-ch.PGID, 0), syscall.ESRCH) && !ch.finishGroup(ch.PGID) {
 		return false
 	}
-	ch.reportGroupExit()
+	if ch.PGID != noGroup {
+		ch.PGID = noGroup // an unrelated process may get the old ID while escaped processes are still running
+		ch.observer.GroupExited()
+	}
 	return ch.escapedProcessesExited()
 }
 
@@ -192,7 +200,10 @@ func (ch *Child) finishGroup(pgid int) bool {
 
 // DescribeRemainingProcesses lists the command's remaining processes.
 func (ch *Child) DescribeRemainingProcesses() string {
-	if escaped := ch.pidsOutsideGroup(); len(escaped) > 0 {
+	switch escaped := ch.pidsOutsideGroup(); {
+	case ch.PGID == noGroup:
+		return fmt.Sprintf("processes %v", escaped)
+	case len(escaped) > 0:
 		return fmt.Sprintf("process group %d and processes %v", ch.PGID, escaped)
 	}
 	return fmt.Sprintf("process group %d", ch.PGID)
