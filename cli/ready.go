@@ -21,6 +21,8 @@ func (s *statusCommand) checkReadiness(ctx context.Context, inv *invocation) err
 	connect := s.newOneShotClient
 	if checksOwnNode(inv.env, inv.flags.OnCommandLine) {
 		connect = connectToOwnNode
+	} else if err := s.requireOneServer(inv, "--ready"); err != nil {
+		return err
 	}
 	cl, err := connect(inv)
 	if err != nil {

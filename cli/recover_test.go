@@ -61,8 +61,12 @@ func recoverFrom(t *testing.T, s raftnode.RecoverySourceDir, terminal bool, type
 			r.proceeded = true
 			return raftnode.RecoveryResult{ClusterID: "cluster-b", OldClusterID: "cluster-a", TokenFloor: 4711}, nil
 		}},
-		env:   newEnvironment([]string{"HOME=/h"}),
-		host:  hostEnv{isTerminal: func(w io.Writer) bool { return terminal && w == in }, timeZone: time.UTC},
+		env: newEnvironment([]string{"HOME=/h"}),
+		host: hostEnv{
+			isTerminal:  func(w io.Writer) bool { return terminal && w == in },
+			timeZone:    time.UTC,
+			dropToOwner: func(dir string) (string, error) { return dir, nil },
+		},
 		stdin: in, stdout: &stdout, stderr: &stderr, shutdownSignals: make(chan os.Signal), exit: func(int) {},
 	}
 	r.code = runCommandLine(append([]string{"recover"}, args...), inv)
@@ -120,7 +124,7 @@ func TestRecoverShow_NamesLocalNode(t *testing.T) {
 	mustContain(t, recoverFrom(t, unnamed, false, "", "--show").stdout, "\nnode            n_me\n", "\n(this node)  voter")
 }
 
-func TestRecoverShow_ChangesNothing(t *testing.T) {
+func TestRecoverShow_DoesNotRecover(t *testing.T) {
 	r := recoverWith(t, true, "yes\n", "--show")
 	if r.proceeded || r.code != ExitOK || !strings.Contains(r.stdout, "term 7, index 914") ||
 		strings.Contains(r.stdout, "WARNING") {
@@ -140,6 +144,20 @@ func TestRecoverShow_NothingToRecover_ShowsContent(t *testing.T) {
 	}
 	if r = recoverFrom(t, s, false, "", "--yes"); r.proceeded || r.code != ExitFailed || strings.Contains(r.stdout, "WARNING") {
 		t.Errorf("--yes: %+v", r)
+	}
+}
+
+func TestRecover_CannotDropPrivileges_OpensNothing(t *testing.T) {
+	for cause, want := range map[error]string{
+		os.ErrNotExist:   "/d: not a sidecar data directory",
+		os.ErrPermission: "/d as root",
+	} {
+		host := newFakeHost() // its App has no Recover function to call
+		host.dropToOwner = func(string) (string, error) { return "", cause }
+		r := invokeOnHost(t, host, nil, "recover", "--show", "--data-dir", "/d")
+		if r.code != ExitFailed || !strings.Contains(r.stderr, want) {
+			t.Errorf("%v: exit code %d: %s", cause, r.code, r.stderr)
+		}
 	}
 }
 

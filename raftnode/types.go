@@ -66,7 +66,7 @@ var (
 func TimingByName(name string) (Timing, error) { return replica.TimingByName(name) }
 
 // Recover turns the data directory of a stopped node into a single-node cluster, after the original cluster has
-// permanently lost its quorum. It calls confirm with a description of the directory, and changes nothing if
+// permanently lost its quorum. It calls confirm with a description of the directory, and does not recover it if
 // confirm returns an error. The release argument is the version of this build.
 //
 // See docs/operations/quorum-loss.md for when to use it.

@@ -13,21 +13,21 @@ import (
 
 const lockFile = "lock"
 
-// lockDir locks the directory for this process. The kernel releases the lock when the process exits for any reason,
+// lock locks the directory for this process. The kernel releases the lock when the process exits for any reason,
 // so a leftover lock file is harmless.
-func lockDir(dir string, offline bool) (*os.File, error) {
-	f, err := os.OpenFile(filepath.Join(dir, lockFile), os.O_RDWR|os.O_CREATE, privateFileMode)
+func (d *Dir) lock() (*os.File, error) {
+	f, err := os.OpenFile(filepath.Join(d.path, lockFile), os.O_RDWR|os.O_CREATE, privateFileMode)
 	if err != nil {
 		return nil, fmt.Errorf("lock data directory: %w", err)
 	}
 	inUse, holder, err := tryLockOrReadPID(f, false)
 	switch {
-	case inUse && offline:
+	case inUse && d.offline:
 		err = fmt.Errorf("%s: %w by another process (PID %d). To fix: stop the sidecar that is using it",
-			dir, ErrInUse, holder)
+			d.absPath, ErrInUse, holder)
 	case inUse:
 		err = fmt.Errorf("%s: %w: a sidecar already runs here (PID %d). If `sidelock status` is healthy, do nothing. "+
-			"To run a second sidecar, give it its own --data-dir", dir, ErrInUse, holder)
+			"To run a second sidecar, give it its own --data-dir", d.absPath, ErrInUse, holder)
 	}
 	if err == nil {
 		err = writePID(f)

@@ -4,7 +4,6 @@ package store
 
 import (
 	"errors"
-	"io/fs"
 	"os"
 )
 
@@ -21,5 +20,3 @@ func DiskSpace(string) (free, size int64, err error) { return 0, 0, errUnsupport
 
 // CheckMmapSupport always returns an error, because the sidecar does not support this operating system.
 func CheckMmapSupport(*os.File) error { return errUnsupportedOS }
-
-func fileOwner(fs.FileInfo) (uid, gid int, ok bool) { return 0, 0, false }

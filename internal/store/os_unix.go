@@ -4,9 +4,7 @@ package store
 
 import (
 	"fmt"
-	"io/fs"
 	"os"
-	"syscall"
 
 	"golang.org/x/sys/unix"
 )
@@ -39,12 +37,4 @@ func CheckMmapSupport(f *os.File) error {
 		return fmt.Errorf("%w (mmap: %w)", ErrMmapUnsupported, err)
 	}
 	return unix.Munmap(m)
-}
-
-func fileOwner(info fs.FileInfo) (uid, gid int, ok bool) {
-	st, ok := info.Sys().(*syscall.Stat_t)
-	if !ok {
-		return 0, 0, false
-	}
-	return int(st.Uid), int(st.Gid), true
 }

@@ -169,34 +169,7 @@ func writeFileAtomic(path string, content []byte, durable bool) error {
 
 // createTempFile opens an empty temporary file that will replace the one at path.
 func createTempFile(path string) (*os.File, error) {
-	f, err := os.OpenFile(path+".tmp", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, privateFileMode)
-	if err != nil {
-		return nil, err
-	}
-	return f, preserveOwner(f, path)
-}
-
-// preserveOwner gives f the same owner as the file at path, if this process runs as root. Otherwise, running a command
-// as root on a stopped node's directory would leave files that the node cannot open.
-//
-// If the process is not root, preserveOwner does nothing, because only root may change a file's owner. Such a process
-// can still replace another user's file, given write access to the directory.
-func preserveOwner(f *os.File, path string) error {
-	if os.Geteuid() != 0 {
-		return nil
-	}
-	info, err := os.Stat(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	uid, gid, ok := fileOwner(info)
-	if !ok || uid == 0 {
-		return nil
-	}
-	return f.Chown(uid, gid)
+	return os.OpenFile(path+".tmp", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, privateFileMode)
 }
 
 // All files and directories are accessible only to their owner.

@@ -56,7 +56,7 @@ func (d *Dir) Recover(clusterID string, entries func(term, index uint64) []*raft
 	case !d.offline:
 		return "", errors.New("recover: the directory was not opened for recovery")
 	case !d.membership.HasJoinedCluster():
-		return "", fmt.Errorf("recover: %s belongs to no cluster yet", d.path)
+		return "", fmt.Errorf("recover: %s belongs to no cluster yet", d.absPath)
 	}
 	term, index, err := d.LastTermAndIndex()
 	if err != nil {
