@@ -31,7 +31,8 @@ class Client:
     fork the child gets its own, and neither holds nor releases the parent's grants.
 
     Args:
-        server: The sidecar's URL, or unix:///path. Defaults to SIDELOCK_SERVER, or localhost:5625.
+        server: The sidecar's URL, unix:///path, or a comma-separated list of nodes of one cluster.
+            Defaults to SIDELOCK_SERVER, or localhost:5625.
         api_key: Defaults to SIDELOCK_API_KEY.
         api_key_file: A file with the API key, which is read for each connection. It is used if there
             is no api_key, and defaults to SIDELOCK_API_KEY_FILE.

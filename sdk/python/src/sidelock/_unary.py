@@ -67,9 +67,10 @@ def _request(
         sock, address = endpoint.dial(_RESPONSE_TIMEOUT)
     except (OSError, ValueError) as error:
         return 503, {"status": 503, "detail": str(error)}
-    connection = http.client.HTTPConnection(endpoint.host_header)
+    host = address.server.host_header
+    connection = http.client.HTTPConnection(host)
     connection.sock = sock
-    headers = {"Host": endpoint.host_header, "Content-Type": "application/json", "Connection": "close"}
+    headers = {"Host": host, "Content-Type": "application/json", "Connection": "close"}
     if authorization:
         headers["Authorization"] = authorization
     if "%" in path:  # lets the sidecar detect a proxy that has decoded the name into another
@@ -84,6 +85,8 @@ def _request(
         return 504, {"status": 504, "detail": str(error)}
     finally:
         connection.close()
+    if status >= 500:  # another sidecar may do better
+        endpoint.demote(address)
     try:
         return status, {**json.loads(data), "status": status}
     except (TypeError, ValueError):  # from a proxy, which may have forwarded the request
