@@ -26,7 +26,8 @@ class Sidecar {
 
   constructor(server, directory, stop) {
     this.server = server;
-    this.#admin = new Transport({ server: `unix://${pathToFileURL(directory).pathname}/admin.sock` }, {});
+    const path = pathToFileURL(directory).pathname.replaceAll(",", "%2C"); // a comma would start a list
+    this.#admin = new Transport({ server: `unix://${path}/admin.sock` }, {});
     this.#stop = stop;
   }
 

@@ -153,7 +153,7 @@ class Session {
   /** Starts moving to another sidecar, because this one is overloaded, draining or cut off from its cluster. */
   failOver(pipeline) {
     const minAge = MIN_STABLE_AGE_MS + pipeline.requests.size; // many holds must not keep moving between sidecars
-    if (this.transport.isRemote && now() - pipeline.openedAt > minAge) pipeline.needsReplacement = true;
+    if (this.transport.hasAlternatives && now() - pipeline.openedAt > minAge) pipeline.needsReplacement = true;
   }
 
   handleKeepAlive(pipeline, { draining }) {
@@ -179,7 +179,7 @@ class Session {
     let delay = wasStable ? 0 : backoff(this.#connectFailures);
     // While something is at stake, retry often enough to resume it as soon as a restarted sidecar is back.
     const isDenied = problem.status === 401 || problem.status === 403 || problem.code === "certificate_expired";
-    const isRestarting = !this.transport.isRemote && !isDenied;
+    const isRestarting = !this.transport.hasAlternatives && !isDenied;
     const urgentDelay = isRestarting ? LOCAL_RECONNECT_INTERVAL_MS : REMOTE_RECONNECT_INTERVAL_MS;
     if (!this.active) this.connectProblem = problem;
     for (const hold of this.holds) {

@@ -243,3 +243,16 @@ test("a lock is kept and released without free file descriptors, and an idle cli
   const options = { cwd: new URL("..", import.meta.url), encoding: "utf8", timeout: TIMEOUT_MS };
   assert.equal(execFileSync("sh", limited, options), "done\n");
 });
+
+test("a lookup that hangs does not block the other entries of a list", async (t) => {
+  const { lookup } = dns;
+  t.mock.method(dns, "lookup", (host, ...rest) => host === "hung.test" || lookup(host, ...rest));
+  const server = `http://hung.test,${process.env.SIDELOCK_SERVER}`;
+  const [reader, holder] = [newClient(t, { server }).client, newClient(t, { server }).client];
+  await Promise.all([reader.getLeader(uniqueName()), holder.withLock(uniqueName(), () => {})]);
+});
+
+test("an error does not repeat a password that has a comma", (t) => {
+  const isSafe = ({ message }) => message.includes("credentials") && !message.includes("1234");
+  assert.throws(() => newClient(t, { server: "me:1234,x@host" }), isSafe);
+});
