@@ -8,30 +8,38 @@ import java.net.UnknownHostException;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.security.GeneralSecurityException;
-import java.util.ArrayList;
-import java.util.Collections;
+import java.util.Arrays;
+import java.util.Comparator;
 import java.util.List;
 import java.util.regex.Pattern;
+import java.util.stream.Collectors;
+import java.util.stream.Stream;
 import javax.net.ssl.SSLContext;
 
-/** The address and credentials of a sidecar. It is safe for concurrent use. */
+/** The addresses of the listed sidecars, and the credentials for them. It is safe for concurrent use. */
 final class Endpoint {
     private static final Pattern HOST_PORT = Pattern.compile("(\\[[0-9A-Fa-f:.]+\\]|[\\w.-]+):\\d+");
     private static final Pattern IPV4_LOOPBACK = Pattern.compile("127(\\.(25[0-5]|2[0-4]\\d|1\\d\\d|[1-9]?\\d)){3}");
 
-    final URI url;
-    /** Null unless the URL starts with https. */
+    /** The URLs of all entries, for errors. */
+    final String description;
+    /** Null unless the URLs start with https. */
     final TlsConfig tls;
 
     private final String apiKey;
     private final Path apiKeyFile;
-    private volatile List<InetAddress> addresses = List.of();
-    private volatile InetAddress lastFailed;
+    private final Resolver resolver;
+    private final boolean isList;
+    private volatile List<Address> addresses = List.of();
+    private volatile List<Address> failed = List.of(); // the latest failure is last
 
     /** All parameters but {@code server} may be null. A TLS configuration implies https. */
     Endpoint(String server, String apiKey, Path apiKeyFile, TlsConfig tls) {
-        url = parseUrl(server, tls != null);
-        boolean isHttps = url.getScheme().equals("https");
+        var urls = parseUrls(server, tls != null);
+        description = urls.stream().map(URI::toString).collect(Collectors.joining(","));
+        resolver = new Resolver(urls, InetAddress::getAllByName);
+        isList = urls.size() > 1;
+        boolean isHttps = urls.get(0).getScheme().equals("https");
         if (tls != null && !isHttps) {
             throw new InvalidRequestException("invalid_config",
                 "a CA, client certificate or SSLContext requires an https:// URL, but the server is " + server, null);
@@ -47,11 +55,32 @@ final class Endpoint {
         }
     }
 
-    private static URI parseUrl(String server, boolean useTls) {
+    /** Parses one address, or a comma-separated list of them. */
+    private static List<URI> parseUrls(String server, boolean useTls) {
         if (server.contains("@")) { // errors quote the URL, so it must have no secret
-            throw new InvalidRequestException("invalid_config",
-                "server address must not contain credentials; set an API key instead", null);
+            throw invalidConfig("server address must not contain credentials; set an API key instead");
         }
+        var entries = Arrays.stream(server.split(",", -1)).map(String::strip).toList();
+        if (entries.contains("")) {
+            throw invalidConfig("server list has an empty entry; remove the extra comma");
+        }
+        var urls = entries.stream().map(entry -> parseUrl(entry, useTls)).toList();
+        for (var url : urls) {
+            if (!url.getScheme().equals(urls.get(0).getScheme())) {
+                throw invalidConfig("server list mixes " + urls.get(0) + " and " + url + "; use one scheme for all");
+            }
+            if (urls.size() > 1 && !url.getRawPath().isEmpty()) {
+                throw invalidConfig("server list has a path in " + url + "; remove it, or pass that URL alone");
+            }
+        }
+        return urls;
+    }
+
+    private static InvalidRequestException invalidConfig(String message) {
+        return new InvalidRequestException("invalid_config", message, null);
+    }
+
+    private static URI parseUrl(String server, boolean useTls) {
         try {
             var url = new URI(addScheme(server, useTls).replaceAll("/+$", ""));
             if (url.getHost() != null && url.getPort() <= 65535
@@ -61,8 +90,7 @@ final class Endpoint {
         } catch (URISyntaxException e) {
             // The message below says what is expected.
         }
-        throw new InvalidRequestException("invalid_config",
-            "server address " + server + " is not supported; use http://HOST:PORT or https://HOST:PORT", null);
+        throw invalidConfig("server address " + server + " is not supported; use http://HOST:PORT or https://HOST:PORT");
     }
 
     /** Turns HOST:PORT into a URL. It assumes http:// only on loopback, where the API key stays on this machine. */
@@ -90,10 +118,6 @@ final class Endpoint {
         }
     }
 
-    int port() {
-        return url.getPort() >= 0 ? url.getPort() : tls != null ? 443 : 80;
-    }
-
     /** Returns the API key, or "". The key file is read every time, because the key may have been rotated. */
     String readApiKey() throws IOException {
         var key = (apiKey != null ? apiKey : apiKeyFile != null ? Files.readString(apiKeyFile) : "").strip();
@@ -104,35 +128,28 @@ final class Endpoint {
     }
 
     /**
-     * Returns the addresses to try, starting after the one that failed last. The previous addresses are used if
-     * {@code preferCached} is set or the lookup fails, so that an outage of DNS does not cost any locks.
+     * Returns the addresses to try, ending with those that have failed, in that order. The previous addresses are used
+     * if {@code preferCached} is set, so that an outage of DNS does not cost any locks.
      */
-    List<InetAddress> resolve(boolean preferCached) throws UnknownHostException {
+    List<Address> resolve(boolean preferCached) throws UnknownHostException {
         if (!preferCached || addresses.isEmpty()) {
-            try {
-                addresses = List.of(InetAddress.getAllByName(url.getHost()));
-            } catch (UnknownHostException e) {
-                if (addresses.isEmpty()) {
-                    throw e;
-                }
-            }
+            addresses = resolver.resolve();
         }
-        var ordered = new ArrayList<>(addresses);
-        Collections.rotate(ordered, -(ordered.indexOf(lastFailed) + 1));
-        return ordered;
+        return addresses.stream().sorted(Comparator.comparingInt(failed::indexOf)).toList();
     }
 
     /** Makes the next connection try the other addresses first. */
-    void avoid(InetAddress address) {
+    synchronized void avoid(Address address) {
         if (address != null) {
-            lastFailed = address;
+            var earlier = failed.stream().filter(other -> !other.equals(address) && addresses.contains(other));
+            failed = Stream.concat(earlier, Stream.of(address)).toList();
         }
     }
 
     /** Reports whether a new connection might reach a different sidecar. */
     boolean hasAlternatives() {
         var all = addresses;
-        return all.stream().anyMatch(address -> !address.isLoopbackAddress())
-            || all.stream().filter(address -> address.getAddress().length == 4).count() > 1;
+        return isList || all.stream().anyMatch(address -> !address.ip().isLoopbackAddress())
+            || all.stream().filter(address -> address.ip().getAddress().length == 4).count() > 1;
     }
 }

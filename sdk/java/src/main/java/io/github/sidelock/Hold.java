@@ -369,7 +369,7 @@ final class Hold {
                 : !lastError.isEmpty() ? lastError : "no response; the sidecar is hung or the cluster has no quorum";
             manager.recordOutage();
             failAcquire(() -> new UnavailableException("unavailable",
-                resource + ": sidecar at " + manager.endpoint.url + " is unavailable: " + cause, null));
+                resource + ": sidecar at " + manager.endpoint.description + " is unavailable: " + cause, null));
         } else if (acknowledged && !request.granted && now > Math.max(waitDeadline, request.sentAt) + SECOND) {
             failAcquire(() -> new LockHeldException("wait_timeout", resource + " was still held after the wait"));
         }

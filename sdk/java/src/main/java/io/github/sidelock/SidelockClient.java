@@ -267,7 +267,7 @@ public class SidelockClient implements AutoCloseable {
                 error = response.toException(resource.toString());
             } catch (IOException e) {
                 error = new UnavailableException("unavailable",
-                    resource + ": sidecar at " + manager.endpoint.url + " is unavailable: " + e, e);
+                    resource + ": sidecar at " + manager.endpoint.description + " is unavailable: " + e, e);
             }
             if (!(error instanceof UnavailableException) || BootClock.now() >= deadline) {
                 throw error;
@@ -304,9 +304,9 @@ public class SidelockClient implements AutoCloseable {
         }
 
         /**
-         * Sets the sidecar's URL or {@code HOST:PORT} ({@code SIDELOCK_SERVER}). The default is
-         * {@code http://localhost:5625}. A remote host needs a scheme, unless TLS is configured. Unix sockets are not
-         * supported.
+         * Sets the sidecar's URL or {@code HOST:PORT}, or a comma-separated list of nodes of one cluster
+         * ({@code SIDELOCK_SERVER}). The default is {@code http://localhost:5625}. A remote host needs a scheme, unless
+         * TLS is configured. Unix sockets are not supported.
          */
         public Builder server(String server) {
             this.server = Objects.requireNonNull(server);

@@ -82,7 +82,8 @@ public class ConfigurationTest {
 
     @Test
     public void credentialsInTheUrlAreRejectedAndNotRepeated() {
-        for (var server : List.of("http://me:1234@host", "me:1234@host", "ftp://me:1234@host", "http://me:1234/x@h")) {
+        for (var server : List.of(
+                "http://me:1234@host", "me:1234@host", "ftp://me:1234@host", "http://me:1234/x@h", "me:1234,x@h")) {
             var error = assertThrows(InvalidRequestException.class, SidelockClient.builder().server(server)::build);
             assertFalse(error.getMessage(), error.getMessage().contains("1234"));
         }

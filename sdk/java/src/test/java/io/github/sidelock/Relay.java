@@ -30,7 +30,8 @@ final class Relay implements AutoCloseable {
             try {
                 while (true) {
                     var client = listener.accept();
-                    var upstream = new Socket(sidecar.url.getHost(), sidecar.port());
+                    var target = sidecar.resolve(true).get(0);
+                    var upstream = new Socket(target.ip(), target.port());
                     clients.add(client);
                     Notifier.newDaemon("relay", () -> copy(client, upstream, true)).start();
                     Notifier.newDaemon("relay", () -> copy(upstream, client, false)).start();
