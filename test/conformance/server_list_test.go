@@ -12,6 +12,8 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -72,6 +74,15 @@ func TestServerList_EntryDoesNotResolve_UsesOthers(t *testing.T) {
 		p.await("a", "saved")
 		p.finish("a")
 	}
+}
+
+func TestServerList_EscapedCommaInSocketPath_IsNoSeparator(t *testing.T) {
+	t.Parallel()
+	n, socket := startNodeWithSocket(t)
+	if err := os.Symlink(socket, filepath.Join(n.Dir, "a,b")); err != nil {
+		t.Fatal(err)
+	}
+	wantLeaderResult(startAllOnUnixSocket(t, filepath.Join(n.Dir, "a%2Cb")), "read", "leader")
 }
 
 func TestServerList_KilledOnDirectConnection_ReleasesAtOnce(t *testing.T) {

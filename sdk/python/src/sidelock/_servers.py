@@ -139,7 +139,7 @@ def _parse_server(server: str, use_tls: bool) -> Server:
     if use_tls and url.scheme != "https":
         raise InvalidRequestError(f"a CA or client certificate requires an https:// URL, but the server is {server}")
     if url.scheme == "unix":
-        return Server(text, url.scheme, "localhost", port, "localhost", socket_path=url.path)
+        return Server(text, url.scheme, "localhost", port, "localhost", socket_path=urllib.parse.unquote(url.path))
     return Server(text, url.scheme, url.hostname or "", port, url.netloc, url.path.rstrip("/"))
 
 

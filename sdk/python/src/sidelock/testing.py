@@ -41,11 +41,9 @@ class Sidecar:
         name = os.environ.get("SIDELOCK_BINARY") or "sidelock"
         if not (binary := shutil.which(name)):
             raise UnavailableError(f"{name} was not found; put sidelock on the PATH, or set SIDELOCK_BINARY")
-        parent = tempfile.gettempdir()
-        if len(os.fsencode(parent)) > _MAX_TMPDIR_BYTES or "," in parent:  # a comma would start a list of servers
-            parent = "/tmp"
+        parent = None if len(os.fsencode(tempfile.gettempdir())) <= _MAX_TMPDIR_BYTES else "/tmp"
         directory = tempfile.mkdtemp(prefix="sidelock-", dir=parent)
-        self._admin = _new_client(f"unix://{directory}/admin.sock")
+        self._admin = _new_client(f"unix://{urllib.parse.quote(directory)}/admin.sock")
         self._clients: list[Client] = []
         self._last_line = "it logged nothing"
         self._process = subprocess.Popen(
