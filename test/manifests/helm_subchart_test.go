@@ -288,5 +288,54 @@ func TestChart_ChangedTopology_Fails(t *testing.T) {
 		in.render(values)
 		_, err = in.preview(values, fmt.Sprintf("--set=sidelock.dedicatedVoters=%t", in.layout != dedicatedSubchart))
 		checkError(t, err, "keep the previous values of dedicatedVoters")
+		if strings.Contains(fmt.Sprint(err), "uninstall") {
+			t.Errorf("the error advises uninstalling, which would delete the application: %v", err)
+		}
+	})
+}
+
+// fakeLookups makes the example chart see a connection to Kubernetes if global.connected is set, and its peer Service
+// if global.installed is set.
+func (in installation) fakeLookups() {
+	const helpers = "charts/sidelock/templates/_helpers.tpl"
+	in.edit(helpers, `lookup "v1" "Secret" .Release.Namespace ""`, "(.Values.global).connected")
+	in.edit(helpers, `lookup "v1" "Service" .Release.Namespace (include "sidelock.peerServiceName" .)`,
+		"(.Values.global).installed")
+}
+
+func TestInject_PreUpgradeHook_RequiresInstalledCluster(t *testing.T) {
+	const migration = "post-install,pre-upgrade"
+	forEachInstallation(t, []layout{sidecarSubchart, dedicatedSubchart}, func(t *testing.T, in installation) {
+		in.configure("peerSecret: {existingSecret: peer}")
+		in.fakeLookups()
+		in.edit("templates/cronjob.yaml", "\nmetadata:", "\nmetadata:\n  annotations: {helm.sh/hook: '{{ .Values.hook }}'}")
+		for _, tt := range []struct {
+			name, hook, global string
+			upgrade, rejected  bool
+		}{
+			{"upgrade that adds sidelock", migration, "connected: true", true, true},
+			{"later upgrade", migration, "connected: true, installed: true", true, false},
+			{"installation", migration, "connected: true", false, false},
+			{"hook after the upgrade", "post-upgrade", "connected: true", true, false},
+			{"preview without a connection", migration, "", true, false},
+		} {
+			_, err := in.preview(fmt.Sprintf("{hook: %q, global: {%s}}", tt.hook, tt.global),
+				fmt.Sprintf("--is-upgrade=%t", tt.upgrade))
+			if tt.rejected {
+				checkError(t, err, "pre-upgrade hook web-nightly")
+			} else if err != nil {
+				t.Errorf("%s: %v", tt.name, err)
+			}
+		}
+	})
+}
+
+// Uninstalling a parent chart would delete the application. test/kubernetes/helm runs the command in the error.
+func TestChart_MissingPeerSecret_AdvisesCreatingIt(t *testing.T) {
+	forEachInstallation(t, []layout{dedicatedSubchart}, func(t *testing.T, in installation) {
+		in.fakeLookups()
+		_, err := in.preview("global: {connected: true, installed: true}")
+		checkError(t, err, "peerSecret.existingSecret=web-sidelock-peer")
+		checkError(t, err, "kubectl -n locks create secret generic web-sidelock-peer")
 	})
 }

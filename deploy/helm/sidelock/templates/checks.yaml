@@ -21,7 +21,8 @@
   {{- $topology := include "sidelock.topology" $ }}
   {{- if ne (dig "metadata" "annotations" "sidelock-topology" "" .) $topology }}
     {{- fail (print "switching " $name " to " $topology " could replace the cluster with an empty one; "
-      "keep the previous values of dedicatedVoters and mode, or uninstall the release first") }}
+      "keep the previous values of dedicatedVoters and mode, or first remove sidelock and its volume claims, "
+      "as the chart's README describes") }}
   {{- end }}
 {{- end }}
 

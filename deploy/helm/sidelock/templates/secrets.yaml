@@ -23,8 +23,10 @@
 {{- include "sidelock.checkOwnSecret" (list $ . "peerSecret.existingSecret") }}
 {{- else }}
 {{- if include "sidelock.installed" . }}
-  {{- fail (print "the Secret " $peerName " is missing, and a new one would disconnect the running pods. "
-    "Restore it, or set peerSecret.existingSecret. If it is lost, uninstall the release and install it again") }}
+  {{- fail (print "the Secret " $peerName " is missing; restore it, because a new one disconnects the running pods "
+    "until all have reloaded it. If it is lost, or --no-hooks skipped it, set peerSecret.existingSecret=" $peerName
+    " and run: openssl rand -base64 32 | kubectl -n " $namespace " create secret generic " $peerName
+    " --from-file=peer.secret=/dev/stdin") }}
 {{- end }}
 ---
 {{ include "sidelock.unmanagedSecret" (list . $peerName) }}
