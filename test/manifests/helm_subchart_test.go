@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
+	networkingv1 "k8s.io/api/networking/v1"
 )
 
 // layout is a way to install the chart.
@@ -338,4 +339,57 @@ func TestChart_MissingPeerSecret_AdvisesCreatingIt(t *testing.T) {
 		checkError(t, err, "peerSecret.existingSecret=web-sidelock-peer")
 		checkError(t, err, "kubectl -n locks create secret generic web-sidelock-peer")
 	})
+}
+
+func TestChart_NetworkPolicy_SelectsApplicationOnlyOnRequest(t *testing.T) {
+	forEachInstallation(t, allLayouts, func(t *testing.T, in installation) {
+		for _, tt := range []struct {
+			settings            string
+			voters, application bool
+		}{
+			{"", true, false},
+			{"networkPolicy: {enabled: true, extraIngress: []}", true, true},
+			{"networkPolicy: {enabled: false}", false, false},
+		} {
+			m := in.render(in.configure(tt.settings))
+			for _, w := range m.workloads() {
+				selected := false
+				for _, p := range m.networkPolicies {
+					selected = selected || selectorMatches(&p.Spec.PodSelector, w.podTemplate.Labels)
+					if !admitsPeer(p, w.podTemplate.Labels) {
+						t.Errorf("{%s}: %s cannot reach the peer port", tt.settings, w.name)
+					}
+				}
+				if want := tt.application || tt.voters && w.isCentral(); selected != want {
+					t.Errorf("{%s}: a policy selects %s: %t, want %t", tt.settings, w.name, selected, want)
+				}
+			}
+		}
+	})
+}
+
+// admitsPeer reports whether a pod in the policy's namespace may connect to the peer port.
+func admitsPeer(policy networkingv1.NetworkPolicy, podLabels map[string]string) bool {
+	for _, rule := range policy.Spec.Ingress {
+		if rule.Ports[0].Port.IntValue() == peerPort && selectorMatches(rule.From[0].PodSelector, podLabels) {
+			return true
+		}
+	}
+	return false
+}
+
+func TestChart_Notes_ExplainNetworkPolicy(t *testing.T) {
+	c := copyChart(t, "sidelock")
+	// `helm template` does not print the notes.
+	writeFile(t, filepath.Join(c.dir, "templates/notes.yaml"), `{apiVersion: v1, kind: ConfigMap, metadata: {name: notes},
+  data: {text: {{ include (print .Template.BasePath "/NOTES.txt") . | toJson }}}}`)
+	for _, values := range []string{"mode: central", "mode: sidecar", "networkPolicy: {enabled: false}"} {
+		m := c.render(values)
+		notes := m.configMaps[0].Data["text"]
+		for _, setting := range []string{"networkPolicy.metricsFrom", "networkPolicy.extraIngress"} {
+			if strings.Contains(notes, setting) != (len(m.networkPolicies) > 0) {
+				t.Errorf("%s: the notes must mention %s exactly if there is a policy:\n%s", values, setting, notes)
+			}
+		}
+	}
 }

@@ -515,8 +515,8 @@ func TestChart_SidecarDefaults_RunVotersWithOwnBudgetAndSpreading(t *testing.T) 
 		t.Fatalf("got %d StatefulSets, want one for the voters", len(m.statefulSets))
 	}
 	voters, application := m.statefulSets[0].Spec.Template, m.deployments[0].Spec.Template
-	if len(m.disruptionBudgets) != 1 || len(m.networkPolicies) != 0 || len(voters.Spec.Volumes) != 1 {
-		t.Fatalf("got %d budgets, %d policies and the volumes %v, want one budget, no policy and only the peer secret",
+	if len(m.disruptionBudgets) != 1 || len(m.networkPolicies) != 1 || len(voters.Spec.Volumes) != 1 {
+		t.Fatalf("got %d budgets, %d policies and the volumes %v, want one budget, one policy and only the peer secret",
 			len(m.disruptionBudgets), len(m.networkPolicies), voters.Spec.Volumes)
 	}
 	budget, spread := m.disruptionBudgets[0].Spec.Selector, voters.Spec.TopologySpreadConstraints[0].LabelSelector

@@ -176,7 +176,7 @@ func checkHeadlessJoinService(m *manifest, _ serverFacts, errorf reportFunc) {
 // with TLS and API keys may be open to everyone.
 func checkNetworkPolicy(m *manifest, _ serverFacts, errorf reportFunc) {
 	if len(m.networkPolicies) == 0 && !m.hasSecureAPI() {
-		return // only the chart's central mode must have a policy
+		return // a policy is optional, unless other pods can reach the API
 	}
 	if len(m.networkPolicies) != 1 {
 		errorf("%d NetworkPolicies, want one", len(m.networkPolicies))
@@ -202,8 +202,11 @@ func checkNetworkPolicy(m *manifest, _ serverFacts, errorf reportFunc) {
 	}
 }
 
-// allowsOnlyClusterPods reports whether from selects only the pods that the policy applies to, in the same namespace.
-func allowsOnlyClusterPods(from []networkingv1.NetworkPolicyPeer, clusterPods *metav1.LabelSelector) bool {
+// allowsOnlyClusterPods reports whether from selects exactly the pods of the policy's cluster, whatever their role, in
+// the same namespace.
+func allowsOnlyClusterPods(from []networkingv1.NetworkPolicyPeer, policyPods *metav1.LabelSelector) bool {
+	clusterPods := policyPods.DeepCopy()
+	delete(clusterPods.MatchLabels, "sidelock-role")
 	return len(from) == 1 && from[0].NamespaceSelector == nil && from[0].IPBlock == nil &&
 		from[0].PodSelector.String() == clusterPods.String()
 }
@@ -242,7 +245,9 @@ func checkSelectors(m *manifest, _ serverFacts, errorf reportFunc) {
 			errorf("%s: does not select its own pods", w.name)
 		}
 		for _, p := range m.networkPolicies {
-			if !selectorMatches(&p.Spec.PodSelector, w.podTemplate.Labels) {
+			// A policy for the voters leaves out the proxies, so that their application's ports stay open.
+			exempt := !w.canBeMember() && p.Spec.PodSelector.MatchLabels["sidelock-role"] == "auto"
+			if !exempt && !selectorMatches(&p.Spec.PodSelector, w.podTemplate.Labels) {
 				errorf("%s: NetworkPolicy %s does not select its pods", w.name, p.Name)
 			}
 		}

@@ -129,7 +129,8 @@ podDisruptionBudget: {}
 
 # Only the cluster's own pods may reach the peer port. In each list of sources below, an empty list allows all sources.
 networkPolicy:
-  # It is enabled by default only in central mode.
+  # By default, the policy selects only the chart's own StatefulSet. In sidecar mode, true also selects your
+  # application's pods. With false, there is no policy.
   # enabled: true
   # Who may reach the API in central mode. It always requires TLS and an API key. `helm test` is always allowed.
   apiFrom: []
@@ -138,8 +139,8 @@ networkPolicy:
     - namespaceSelector:
         matchLabels:
           kubernetes.io/metadata.name: monitoring
-  # Additional ingress rules. In sidecar mode, the policy closes your application's ports unless you allow them here,
-  # so it requires this setting. Use [] if the application accepts no connections.
+  # Additional ingress rules. In sidecar mode, `enabled: true` closes your application's ports unless you allow them
+  # here, so it requires this setting. Use [] if the application accepts no connections.
   # extraIngress: [{ports: [{port: 8080}]}]
 
 # For metrics and alerts per lock or election, list the names in extraArgs: ["--metrics-names=mail,nightly"].

@@ -21,6 +21,11 @@ shortened and ends in a hash, so that names that differ only at the end stay dis
 {{- if or (eq .Values.mode "central") .Values.dedicatedVoters }}true{{ end }}
 {{- end }}
 
+{{/* Returns "true" if the chart creates a NetworkPolicy. */}}
+{{- define "sidelock.hasNetworkPolicy" -}}
+{{- if dig "enabled" (include "sidelock.runsVoters" .) .Values.networkPolicy }}true{{ end }}
+{{- end }}
+
 {{/* Names the pods that vote. The peer Service records it, so that an upgrade can detect a change. */}}
 {{- define "sidelock.topology" -}}
 {{- if include "sidelock.runsVoters" . }}dedicated voters{{ else }}voting sidecars{{ end }}

@@ -1,4 +1,6 @@
-{{- if dig "enabled" (eq .Values.mode "central") .Values.networkPolicy }}
+{{- if include "sidelock.hasNetworkPolicy" . }}
+{{- /* A policy closes all other ports of its pods, so it selects the application's pods only on request. */}}
+{{- $votersOnly := and (eq .Values.mode "sidecar") (not .Values.networkPolicy.enabled) }}
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -7,7 +9,7 @@ metadata:
   labels: {{- include "sidelock.labels" . | nindent 4 }}
 spec:
   podSelector:
-    matchLabels: {{- include "sidelock.clusterLabels" . | nindent 6 }}
+    matchLabels: {{- include ($votersOnly | ternary "sidelock.memberLabels" "sidelock.clusterLabels") . | nindent 6 }}
   policyTypes: [Ingress]
   ingress:
     {{- if eq .Values.mode "central" }}
