@@ -58,7 +58,7 @@ func TestRecover_AsRoot_ActsAsNodeUser(t *testing.T) {
 			t.Fatalf("want success and the directory's path, got exit code %d:\n%s", code, printed)
 		}
 		forEachFile(t, dir, func(path string) {
-			if got := ownerOf(t, path); got != [2]uint32{nodeUser, nodeUser} {
+			if got := ownerOf(t, path); got[0] != nodeUser || got[1] == 0 {
 				t.Errorf("%s belongs to %v", path, got)
 			}
 		})

@@ -53,15 +53,16 @@ func TestDropToOwner(t *testing.T) {
 	if os.Geteuid() != 0 {
 		testenv.Unavailable(t, "requires root")
 	}
-	const root, user = "0:0:0,7", "1001:1002:1002"
+	const root, user = "0:0:0,7", "61001:65534:65534" // the user has no account, and is not a member of the directory's group
 	// Each setup runs in a new directory, written as @, with the subdirectories r/node of root and u/node of the user.
 	for _, c := range []struct{ name, setup, dir, want string }{
 		{"only root", "", "@/r/node", root + "; in @/r/node; use @/r/node"},
 		{"user's directory", "", "@/u/node", user + "; in @/u/node; use @/u/node"},
 		{"relative path", "", "r/../u/node", user + "; in @/u/node; use @/u/node"},
-		{"first owner counts", "chown 1003 u/node", "@/u/node", user + "; in @/u/node; use @/u/node"},
-		{"root's group", "chgrp 0 u", "@/u", "1001:65534:65534; in @/u; use @/u"},
-		{"user's link", "ln -s r l; chown -h 1001:1002 l", "@/l/node", user + "; in @/r/node; use @/l/node"},
+		{"first owner counts", "chown 61003 u/node", "@/u/node", user + "; in @/u/node; use @/u/node"},
+		{"root's group", "chgrp 0 u", "@/u", user + "; in @/u; use @/u"},
+		{"primary group", "chown 1 u", "@/u", "1:1:1; in @/u; use @/u"}, // the account daemon or bin
+		{"user's link", "ln -s r l; chown -h 61001:61002 l", "@/l/node", user + "; in @/r/node; use @/l/node"},
 		{"root's link in user's directory", "ln -s ../r u/l", "@/u/l", user + "; in @/r; use @/u/l"},
 		{"root's absolute link", "ln -s $PWD/u r/l", "@/r/l/node", user + "; in @/u/node; use @/r/l/node"},
 		{"root's link to root", "ln -s ../r/./node/ r/l", "@/r/l", root + "; in @/r/node; use @/r/l"},
@@ -74,7 +75,7 @@ func TestDropToOwner(t *testing.T) {
 		{"group can write", "chmod 770 r", "@/r", "error: .*other users can write"},
 		{"sticky directory", "chmod 1757 r", "@/r", "error: .*other users can write"},
 		{"link in shared directory", "chmod 1777 r; ln -s node r/l", "@/r/l", "error: @/r/l is a symbolic link"},
-		{"owner cannot enter", "chown 0 u/node; chmod 700 u/node", "@/u/node", "error: UID 1001 owns @/u, "},
+		{"owner cannot enter", "chown 0 u/node; chmod 700 u/node", "@/u/node", "error: UID 61001 owns @/u, "},
 		{"missing", "chmod 1777 r", "@/r/missing", "error: .*no such file"},
 		{"named pipe", "mkfifo p", "@/p", "error: .*not a directory"},
 		{"link loop", "ln -s l l", "@/l", "error: too many levels"},
@@ -85,7 +86,7 @@ func TestDropToOwner(t *testing.T) {
 				t.Fatal(err)
 			}
 			setup := exec.Command("sh", "-ec",
-				"umask 022; chmod 755 . ..; mkdir -p r/node u/node; chown -R 1001:1002 u; "+c.setup)
+				"umask 022; chmod 755 . ..; mkdir -p r/node u/node; chown -R 61001:61002 u; "+c.setup)
 			setup.Dir = base
 			if out, err := setup.CombinedOutput(); err != nil {
 				t.Fatalf("%v: %s", err, out)

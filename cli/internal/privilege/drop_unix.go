@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"os/user"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"syscall"
 )
@@ -31,12 +33,12 @@ func DropToOwner(dir string) (string, error) {
 		return "", err
 	}
 	w := walker{remaining: splitPath(dir)}
-	uid, gid, err := w.findOwner()
+	uid, err := w.findOwner()
 	if err != nil {
 		return "", err
 	}
 	if uid != 0 {
-		if err := becomeUser(uid, gid); err != nil {
+		if err := becomeUser(uid); err != nil {
 			return "", fmt.Errorf("failed to switch to UID %d, which owns %s: %w. To fix: run this as that user",
 				uid, w.current, err)
 		}
@@ -67,7 +69,7 @@ type walker struct {
 
 // findOwner advances to the first component that root does not own, and returns its owner. It enters that component
 // unless it is a link. If root owns the whole path, findOwner enters all of it and returns UID 0.
-func (w *walker) findOwner() (uid, gid int, err error) {
+func (w *walker) findOwner() (uid int, err error) {
 	var dir fs.FileInfo // the working directory; the first component, "/", sets it
 	for len(w.remaining) > 0 {
 		name, parent := w.remaining[0], w.current
@@ -76,36 +78,36 @@ func (w *walker) findOwner() (uid, gid int, err error) {
 		}
 		entry, err := os.Lstat(name)
 		if err != nil {
-			return 0, 0, err
+			return 0, err
 		}
 		isLink := entry.Mode().Type() == fs.ModeSymlink
 		switch {
 		case isLink && isShared(dir): // whoever owns the link, another user may have moved it here
-			return 0, 0, fmt.Errorf("%s is a symbolic link in a directory that other users can write to. "+
+			return 0, fmt.Errorf("%s is a symbolic link in a directory that other users can write to. "+
 				"To fix: specify the path without the link", w.current)
 		case !isLink:
 			if dir, err = enterDir(name); err != nil {
-				return 0, 0, err
+				return 0, err
 			}
 			entry = dir // it may have been replaced since Lstat
 			w.remaining = w.remaining[1:]
 		}
 		if owner := entry.Sys().(*syscall.Stat_t); owner.Uid != 0 {
-			return int(owner.Uid), int(owner.Gid), nil
+			return int(owner.Uid), nil
 		}
 		if isLink {
 			if err := w.expandLink(name); err != nil {
-				return 0, 0, err
+				return 0, err
 			}
 			w.current = parent
 		}
 		w.replaceable = w.replaceable || isShared(dir) && dir.Mode()&fs.ModeSticky == 0
 	}
 	if isShared(dir) {
-		return 0, 0, errors.New("it belongs to root, but other users can write to it. To fix: run this as the user " +
+		return 0, errors.New("it belongs to root, but other users can write to it. To fix: run this as the user " +
 			"that the sidecar runs as. If that is root, restrict the directory with chmod 700")
 	}
-	return 0, 0, nil
+	return 0, nil
 }
 
 // expandLink replaces the next component, the link name, with the components of its target.
@@ -148,9 +150,15 @@ func enterDir(name string) (fs.FileInfo, error) {
 
 // becomeUser sets the real, effective and saved IDs, and drops all other groups. It uses package syscall, which applies
 // each change to all threads.
-func becomeUser(uid, gid int) error {
-	if gid == 0 { // `chown USER` leaves root's group on a directory, although the user is not a member
-		gid = noGroup
+//
+// The group is the user's primary group, if the user has an account. The group of the directory would not do, because its
+// owner need not be a member.
+func becomeUser(uid int) error {
+	gid := noGroup
+	if account, err := user.LookupId(strconv.Itoa(uid)); err == nil {
+		if gid, err = strconv.Atoi(account.Gid); err != nil {
+			return err
+		}
 	}
 	if err := syscall.Setgroups([]int{gid}); err != nil {
 		return err
