@@ -175,7 +175,7 @@ func TestCredentials_Invalid_IsUsageError(t *testing.T) {
 func TestAdminClient_PrefersSocketUnlessKeyIsExplicit(t *testing.T) {
 	k := newAuthSidecar(t, false)
 	key := writeTempFile(t, "key", testKey)
-	none := t.TempDir()
+	none, withNode := t.TempDir(), filepath.Dir(writeTempFile(t, "admin.sock", ""))
 	for name, c := range map[string]struct {
 		env, args []string
 		socket    bool
@@ -185,6 +185,7 @@ func TestAdminClient_PrefersSocketUnlessKeyIsExplicit(t *testing.T) {
 		"a directory, and a key left over": {[]string{"SIDELOCK_API_KEY=" + testKey}, []string{"--data-dir", none}, true},
 		"both left over":                   {[]string{"SIDELOCK_API_KEY=" + testKey, "SIDELOCK_DATA_DIR=" + none}, nil, true},
 		"the image's default, and a key":   {[]string{"SIDELOCK_API_KEY=" + testKey, "SIDELOCK_DEFAULT_DATA_DIR=" + none}, nil, false},
+		"the image's node, and a key":      {[]string{"SIDELOCK_API_KEY=" + testKey, "SIDELOCK_DEFAULT_DATA_DIR=" + withNode}, nil, true},
 		"a directory left over, and a key": {[]string{"SIDELOCK_DATA_DIR=" + none}, []string{"--api-key-file", key}, false},
 	} {
 		out := invoke(t, append(c.env, "SIDELOCK_SERVER="+k.URL),
@@ -258,6 +259,7 @@ func TestDataDir_OtherCommands_FindItLikeServe(t *testing.T) {
 					return raftnode.RecoveryResult{}, errors.New(dir)
 				}}
 				inv := &invocation{app: app, env: newEnvironment(c.env), host: newFakeHost(), stdout: io.Discard, stderr: &stderr}
+				inv.host.dropToOwner = func(dir string) (string, error) { return dir, nil }
 				if code := runCommandLine(strings.Fields(command), inv); code != ExitFailed {
 					t.Errorf("exit code %d", code)
 				}
