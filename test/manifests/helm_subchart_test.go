@@ -352,6 +352,12 @@ func TestChart_NetworkPolicy_SelectsApplicationOnlyOnRequest(t *testing.T) {
 			{"networkPolicy: {enabled: false}", false, false},
 		} {
 			m := in.render(in.configure(tt.settings))
+			for _, p := range m.networkPolicies { // a node that the chart does not render has only this label
+				labels := map[string]string{"sidelock-cluster": p.Spec.PodSelector.MatchLabels["sidelock-cluster"]}
+				if selectorMatches(&p.Spec.PodSelector, labels) != tt.application || !admitsPeer(p, labels) {
+					t.Errorf("{%s}: the policy must admit a pod with %v, and select it only on request", tt.settings, labels)
+				}
+			}
 			for _, w := range m.workloads() {
 				selected := false
 				for _, p := range m.networkPolicies {

@@ -1,6 +1,6 @@
 {{- if include "sidelock.hasNetworkPolicy" . }}
 {{- /* A policy closes all other ports of its pods, so it selects the application's pods only on request. */}}
-{{- $votersOnly := and (eq .Values.mode "sidecar") (not .Values.networkPolicy.enabled) }}
+{{- $votersOnly := not .Values.networkPolicy.enabled }}
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
