@@ -217,6 +217,38 @@ func TestServerList_TwoEntriesHang_MovesToThird(t *testing.T) {
 	c.wantKeptUntilFinished("holder")
 }
 
+// Only the connection is broken, as when a firewall has dropped its state, and the other entry is of no use.
+func TestServerList_ConnectionGoesSilent_ReturnsToSameEntry(t *testing.T) {
+	t.Parallel()
+	n := testcluster.Start(t, 1).Nodes[0]
+	unresponsive, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = unresponsive.Close() })
+	for name, other := range map[string]string{"refuses": "127.0.0.1:1", "hangs": unresponsive.Addr().String()} {
+		for _, l := range languages(t) {
+			t.Run(name+"/"+l.name, func(t *testing.T) {
+				t.Parallel()
+				resume := newDelay(t, `"resume"`)
+				resume.end() // it only detects the request
+				proxy := startProxy(t, "tcp", "127.0.0.1:0", n.API, newDelay(t, "stalled"), resume)
+				p := start(t, l, []string{"SIDELOCK_SERVER=" + proxy.addr + "," + other})
+				p.acquire("holder", p.lockName(name+"-holder"), longTTL)
+				p.send("lock", "next", p.lockName(name+"-stalled"), "-", longTTL) // this request blocks the connection
+				testcluster.Eventually(t, testenv.Timeout, "the lock to be resumed", func() error {
+					if !resume.started.Load() {
+						return errors.New("the proxy has seen no such request")
+					}
+					return nil
+				})
+				p.wantHolding("holder")
+				p.finish("holder")
+			})
+		}
+	}
+}
+
 // namedServer is a TLS server that is always unavailable, so that a client tries the other entries too.
 type namedServer struct {
 	entry            string

@@ -48,6 +48,7 @@ class Session {
   #retryTimeout;
   #logger;
   #pending; // opened, but not yet active
+  #avoided; // the active pipeline, from the first attempt to replace it until it recovers
   #retired = new Set(); // replaced, but still carrying holds
   #closesWhenIdle = false;
   #connectFailures = 0;
@@ -333,8 +334,11 @@ class Session {
   }
 
   #connectIfNeeded(time) {
+    if (this.#activeIsUsable) this.#avoided = undefined;
     if (this.#pending || this.#activeIsUsable || this.holds.size === 0 || time < this.#reconnectAt) return;
-    this.active?.avoidAddress();
+    // The address is avoided only once, so that it gets another turn if all others fail.
+    if (this.active !== this.#avoided) this.active?.avoidAddress();
+    this.#avoided = this.active;
     this.#pending = new Pipeline(this);
   }
 

@@ -310,3 +310,15 @@ test("reads stay with the address that works, even if DNS reorders the addresses
   for (let i = 0; i < 6; i++) await client.getLeader("mail");
   assert.equal(failures, 1);
 });
+
+test("a holder whose connection goes silent returns to its entry if the other one refuses", async (t) => {
+  let silent;
+  const keepalive = ({ pipeline }) => (pipeline === silent ? [] : undefined);
+  const hold = (request) => [grantFor(request, { ttl_ms: 600_000, valid_for_ms: 600_000 })];
+  const { address, received } = await startFakeSidecar(t, { keepalive, hold });
+  const { client } = newClient(t, { server: `${address},127.0.0.1:1`, closeTimeout: "0s" });
+  const lock = await client.lock("a", { ttl: "10m" });
+  silent = received("hold")[0].pipeline;
+  await eventually(() => received("resume").length > 0);
+  await lock.release();
+});

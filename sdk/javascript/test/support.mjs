@@ -110,5 +110,5 @@ export async function startFakeSidecar(t, handlers = {}, options = {}) {
     server.close();
     server.closeAllConnections();
   });
-  return { client, warnings, pipelines, received: (op) => requests.filter((request) => request.op === op) };
+  return { client, warnings, address, pipelines, received: (op) => requests.filter((request) => request.op === op) };
 }

@@ -59,6 +59,7 @@ final class ConnectionManager {
     private final Set<Hold> holds = new LinkedHashSet<>();
     private final Set<Pipeline> retired = new LinkedHashSet<>(); // replaced, but still carrying holds
     private Pipeline pending; // opened but not yet active
+    private Pipeline avoided; // the active one, from the first attempt to replace it until it recovers
     private Thread monitor;
     private boolean closed;
     private long disconnectAt; // when to discard the remaining holds; 0 until close has returned
@@ -288,14 +289,17 @@ final class ConnectionManager {
     private void tickPending(long now, long runTime) {
         if (pending == null) {
             if (holds.isEmpty() || isActiveHealthy()) {
+                avoided = null;
                 return;
             } else if (now < reconnectAt) {
                 scheduleTick(reconnectAt);
                 return;
             }
-            if (active != null) {
+            // The address is avoided only once, so that it gets another turn if all others fail.
+            if (active != null && active != avoided) {
                 endpoint.avoid(active.connection.address());
             }
+            avoided = active;
             pending = new Pipeline(this);
             // While locks are held, only every other attempt depends on DNS.
             pending.start(failures % 2 == 0 && holds.stream().anyMatch(Hold::isHeld));

@@ -16,6 +16,7 @@ final class Relay implements AutoCloseable {
     private final ServerSocket listener;
     private final List<Socket> clients = new CopyOnWriteArrayList<>();
     private final StringBuffer requests = new StringBuffer();
+    private volatile List<Socket> silenced = List.of();
     volatile boolean dropRequests;
     /** Requests are forwarded only once this future is complete. */
     volatile CompletableFuture<Void> gate = CompletableFuture.completedFuture(null);
@@ -50,6 +51,11 @@ final class Relay implements AutoCloseable {
         return clients.size();
     }
 
+    /** Drops the requests on the connections that are open now, but not on later ones. */
+    void silenceOpenConnections() {
+        silenced = List.copyOf(clients);
+    }
+
     boolean hasSeen(String regex) {
         return Pattern.compile(regex).matcher(requests.toString()).find();
     }
@@ -74,7 +80,7 @@ final class Relay implements AutoCloseable {
                     requests.append(new String(data, 0, n, StandardCharsets.ISO_8859_1));
                     gate.join();
                 }
-                if (!isRequest || !dropRequests) {
+                if (!isRequest || !dropRequests && !silenced.contains(from)) {
                     to.getOutputStream().write(data, 0, n);
                 }
             }

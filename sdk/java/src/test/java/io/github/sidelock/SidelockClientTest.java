@@ -13,11 +13,9 @@ import java.security.KeyStore;
 import java.security.cert.X509Certificate;
 import java.time.Duration;
 import java.util.ArrayList;
-import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
-import java.util.Set;
 import java.util.UUID;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
@@ -47,11 +45,12 @@ import org.junit.rules.Timeout;
 public class SidelockClientTest {
     private static final TestSidecar NODE = TestSidecar.start();
 
-    @Rule public final Timeout timeout = Timeout.seconds(60);
+    // Looking for stuck threads makes JUnit run each test in a thread group of its own, which clientThreads relies on.
+    @Rule public final Timeout timeout =
+        Timeout.builder().withTimeout(60, TimeUnit.SECONDS).withLookingForStuckThread(true).build();
     @Rule public final TemporaryFolder folder = new TemporaryFolder();
 
     private final String name = "java-" + UUID.randomUUID();
-    private final Set<Thread> earlierThreads = Thread.getAllStackTraces().keySet();
     private final ExecutorService pool = Executors.newSingleThreadExecutor();
     private Endpoint sidecar;
     private Relay relay;
@@ -105,10 +104,11 @@ public class SidelockClientTest {
         }
     }
 
+    /** Returns the threads of this test's clients. The client of an earlier test can still start threads too. */
     private List<Thread> clientThreads() {
-        var threads = new HashSet<>(Thread.getAllStackTraces().keySet());
-        threads.removeAll(earlierThreads);
-        return threads.stream().filter(thread -> thread.getName().startsWith("sidelock-")).toList();
+        var group = Thread.currentThread().getThreadGroup();
+        return Thread.getAllStackTraces().keySet().stream()
+            .filter(thread -> thread.getThreadGroup() == group && thread.getName().startsWith("sidelock-")).toList();
     }
 
     @Test
@@ -192,6 +192,19 @@ public class SidelockClientTest {
             assertEquals("client_failed", assertThrows(LockLostException.class, lock::close).code());
         }
         client.lock(name).close();
+    }
+
+    @Test
+    public void holderReturnsToItsEntryIfTheOtherHangs() throws Exception {
+        try (var hung = new Relay(sidecar)) {
+            hung.dropRequests = true;
+            client = SidelockClient.builder().server(relay.address() + "," + hung.address())
+                .retryTimeout(Duration.ofSeconds(30)).build();
+            var lock = client.lock(name, LockOptions.builder().ttl(Duration.ofMinutes(5)).build());
+            relay.silenceOpenConnections();
+            eventually(() -> relay.hasSeen("\"op\":\"resume\""));
+            lock.close();
+        }
     }
 
     @Test
