@@ -322,3 +322,44 @@ test("a holder whose connection goes silent returns to its entry if the other on
   await eventually(() => received("resume").length > 0);
   await lock.release();
 });
+
+/** Fakes dns.lookup. As in libuv, two lookups that hang block all others. Returns the names that were looked up. */
+function fakeLookups(t, hangs) {
+  const hosts = [];
+  let freeSlots = 2;
+  t.mock.method(dns, "lookup", (host, options, callback) => {
+    hosts.push(host);
+    if (freeSlots <= 0 || hangs(host)) freeSlots--;
+    else setImmediate(callback, null, [{ address: "127.0.0.1", family: 4 }]);
+  });
+  return hosts;
+}
+
+test("a name that hangs is looked up only once, however many requests try it", async (t) => {
+  const { address } = await startFakeSidecar(t);
+  const hosts = fakeLookups(t, (host) => host === "hung.test");
+  const { client } = newClient(t, { server: `http://hung.test,http://good.test:${address.split(":")[1]}` });
+  const controller = new AbortController();
+  const reads = [1, 2, 3].map(() => client.getLeader("a", { signal: controller.signal }).catch(() => {}));
+  await eventually(() => hosts.length > 0);
+  controller.abort();
+  await Promise.all(reads);
+  assert.deepEqual(hosts, ["hung.test"]);
+  await client.withLock("a", () => {});
+});
+
+test("a holder moves to the last known address of an entry while two lookups hang", async (t) => {
+  const hold = (request) => [grantFor(request, { ttl_ms: 600_000, valid_for_ms: 600_000 })];
+  const { address, received } = await startFakeSidecar(t, { hold });
+  let isSlow = false;
+  const hosts = fakeLookups(t, (host) => isSlow && host.startsWith("slow"));
+  const server = `http://${address},http://slow1.test:1,http://slow2.test:1,http://spare.test:${address.split(":")[1]}`;
+  const { client } = newClient(t, { server, closeTimeout: "0s" });
+  const lock = await client.lock("a", { ttl: "10m" });
+  await eventually(() => hosts.includes("spare.test"));
+  isSlow = true;
+  received("hold")[0].pipeline.end();
+  await eventually(() => received("resume").length > 0);
+  assert.match(received("resume")[0].pipeline.headers.host, /^spare/);
+  await lock.release();
+});
