@@ -7,16 +7,11 @@ const SLOW_LOOKUP_MS = 300; // how long a connection waits for a lookup if the n
 
 /**
  * Looks up the names in a list of servers. By default, Node runs only two lookups at a time, and it cannot cancel one.
- * A slow name must therefore never have more than one, and a failover must not depend on a free slot.
+ * A slow name must therefore never have more than one, and a name that is known must not need a free slot.
  */
 class Resolver {
-  #hosts;
   #running = new Map(); // the promise of each name's lookup, until it has finished
   #known = new Map(); // the result of each name's latest successful lookup
-
-  constructor(hosts) {
-    this.#hosts = hosts.filter((host) => !host.startsWith("[")); // dns.lookup does not recognize IPv6 in brackets
-  }
 
   /** Works like dns.lookup with the option all, but reports the previous addresses if the lookup fails or is slow. */
   async lookup(host, options, callback) {
@@ -28,14 +23,6 @@ class Resolver {
     clearTimeout(timer);
     if (this.#known.has(host)) callback(null, this.#known.get(host));
     else callback(error);
-  }
-
-  /** Looks up the names without known addresses, one at a time so that a slot stays free, until isDone returns true. */
-  async lookUpRemaining(isDone) {
-    for (const host of this.#hosts) {
-      if (isDone()) return;
-      if (!this.#known.has(host)) await this.#refresh(host, { all: true, hints: dns.ADDRCONFIG });
-    }
   }
 
   /** Starts a lookup unless one is running. It resolves with the error, if there is one, and never rejects. */

@@ -348,18 +348,18 @@ test("a name that hangs is looked up only once, however many requests try it", a
   await client.withLock("a", () => {});
 });
 
-test("a holder moves to the last known address of an entry while two lookups hang", async (t) => {
+test("a holder returns to the last known address of an entry while two lookups hang", async (t) => {
   const hold = (request) => [grantFor(request, { ttl_ms: 600_000, valid_for_ms: 600_000 })];
   const { address, received } = await startFakeSidecar(t, { hold });
   let isSlow = false;
   const hosts = fakeLookups(t, (host) => isSlow && host.startsWith("slow"));
-  const server = `http://${address},http://slow1.test:1,http://slow2.test:1,http://spare.test:${address.split(":")[1]}`;
+  const server = `http://good.test:${address.split(":")[1]},http://slow1.test:1,http://slow2.test:1`;
   const { client } = newClient(t, { server, closeTimeout: "0s" });
   const lock = await client.lock("a", { ttl: "10m" });
-  await eventually(() => hosts.includes("spare.test"));
+  assert.deepEqual(hosts, ["good.test"]); // a needless lookup could keep the process from exiting
   isSlow = true;
   received("hold")[0].pipeline.end();
   await eventually(() => received("resume").length > 0);
-  assert.match(received("resume")[0].pipeline.headers.host, /^spare/);
+  assert.deepEqual(hosts.slice(1, 3), ["slow1.test", "slow2.test"]);
   await lock.release();
 });
