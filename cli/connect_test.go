@@ -175,7 +175,7 @@ func TestCredentials_Invalid_IsUsageError(t *testing.T) {
 func TestAdminClient_PrefersSocketUnlessKeyIsExplicit(t *testing.T) {
 	k := newAuthSidecar(t, false)
 	key := writeTempFile(t, "key", testKey)
-	none, withNode := t.TempDir(), filepath.Dir(writeTempFile(t, "admin.sock", ""))
+	none, crashed := t.TempDir(), filepath.Dir(writeTempFile(t, "admin.sock", ""))
 	for name, c := range map[string]struct {
 		env, args []string
 		socket    bool
@@ -185,7 +185,8 @@ func TestAdminClient_PrefersSocketUnlessKeyIsExplicit(t *testing.T) {
 		"a directory, and a key left over": {[]string{"SIDELOCK_API_KEY=" + testKey}, []string{"--data-dir", none}, true},
 		"both left over":                   {[]string{"SIDELOCK_API_KEY=" + testKey, "SIDELOCK_DATA_DIR=" + none}, nil, true},
 		"the image's default, and a key":   {[]string{"SIDELOCK_API_KEY=" + testKey, "SIDELOCK_DEFAULT_DATA_DIR=" + none}, nil, false},
-		"the image's node, and a key":      {[]string{"SIDELOCK_API_KEY=" + testKey, "SIDELOCK_DEFAULT_DATA_DIR=" + withNode}, nil, true},
+		"a crashed node, and a key":        {[]string{"SIDELOCK_API_KEY=" + testKey, "SIDELOCK_DEFAULT_DATA_DIR=" + crashed}, nil, false},
+		"an unreadable file, and a key":    {[]string{"SIDELOCK_API_KEY=" + testKey, "SIDELOCK_CONFIG=" + none + "/none"}, nil, false},
 		"a directory left over, and a key": {[]string{"SIDELOCK_DATA_DIR=" + none}, []string{"--api-key-file", key}, false},
 	} {
 		out := invoke(t, append(c.env, "SIDELOCK_SERVER="+k.URL),
@@ -229,6 +230,9 @@ func TestAdminClient_SocketOfOtherCluster_IsRejected(t *testing.T) {
 		out := invokeOn(t, remote, ExitFailed, strings.Fields(command)...)
 		mustContain(t, out.stderr, "belongs to a different cluster than "+remote.URL)
 	}
+	// A key that the container has for its application does not skip the check.
+	env := []string{"SIDELOCK_API_KEY=" + testKey, "SIDELOCK_DEFAULT_DATA_DIR=" + dir, "SIDELOCK_SERVER=" + remote.URL}
+	mustContain(t, invoke(t, env, "remove", "n2").stderr, "belongs to a different cluster")
 	if got := local.requests(); len(got) > 0 {
 		t.Errorf("the local cluster received %q", got)
 	}

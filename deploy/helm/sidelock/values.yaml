@@ -129,8 +129,8 @@ podDisruptionBudget: {}
 
 # Only the cluster's own pods may reach the peer port. In each list of sources below, an empty list allows all sources.
 networkPolicy:
-  # By default, the policy selects only the chart's own StatefulSet. In sidecar mode, true also selects your
-  # application's pods. With false, there is no policy.
+  # By default, the policy selects only the chart's own StatefulSet. With true, it selects all pods of the cluster,
+  # including your application's. With false, there is no policy.
   # enabled: true
   # Who may reach the API in central mode. It always requires TLS and an API key. `helm test` is always allowed.
   apiFrom: []
