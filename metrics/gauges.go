@@ -22,6 +22,7 @@ type Gauges struct {
 	IsRaftLeader             bool    `gauge:"raft_is_leader" help:"1 if this node is the Raft leader."`
 	HealthyVoters            int     `gauge:"raft_healthy_voters" help:"Voters that are alive and caught up. Absent if unknown." nodes:"max"`
 	FailureTolerance         int     `gauge:"raft_failure_tolerance" help:"Number of additional voters that can fail before the cluster loses quorum. Absent if unknown." nodes:"max"`
+	QuorumAtRisk             int     `gauge:"raft_quorum_at_risk" help:"1 if the cluster is meant to tolerate a voter failure but cannot, as in sidelock status. Absent if unknown." nodes:"max"`
 	Term                     uint64  `gauge:"raft_term" help:"Raft term." nodes:"max"`
 	LastIndex                uint64  `gauge:"raft_last_index" help:"Index of the last log entry." needs:"log"`
 	CommitIndex              uint64  `gauge:"raft_commit_index" help:"Highest log index that this node knows to be committed." needs:"log"`
@@ -67,7 +68,7 @@ type Gauges struct {
 
 	// The remaining fields are exported as labeled series.
 	ClusterID      string                 // empty until the node has a cluster; the series is omitted until then
-	MembershipRole string                 // "voter", "non-voter" or "proxy"; empty until the node has joined
+	MembershipRole string                 // "voter", "non-voter" or "proxy"; empty while the role is unknown
 	Alarms         map[string]bool        // whether each type of alarm is active
 	NodesByRole    map[string]int         // nil if unknown
 	Certificates   map[string]Certificate // by use: "peer", "ca" or "api"
@@ -140,7 +141,9 @@ func (gc gaugeCollector) Collect(ch chan<- prometheus.Metric) {
 			has = 1
 		}
 		if g.MembershipRole != "" {
-			emit("role", has, prometheus.Labels{"role": role}, "1 for the role of this node: voter, non-voter or proxy.")
+			emit("role", has, prometheus.Labels{"role": role},
+				"1 for the role of this node: voter, non-voter or proxy. Absent until the node has joined, unless it runs "+
+					"with --role proxy.")
 		}
 	}
 	for alarmType, active := range g.Alarms {

@@ -39,11 +39,12 @@ func (g gaugeSource) read() metrics.Gauges {
 		ClusterID:                st.ClusterID,
 		Ready:                    st.Ready,
 		Alarms:                   alarmGauges(st.Alarms),
-		MembershipRole:           string(st.MembershipRole),
+		MembershipRole:           string(g.role(st)),
 		HasRaftLeader:            st.LeaderReachable,
 		IsRaftLeader:             st.IsRaftLeader,
 		HealthyVoters:            st.HealthyVoters,
 		FailureTolerance:         max(metrics.UnknownValue, st.FailureTolerance),
+		QuorumAtRisk:             quorumAtRiskGauge(st.Health),
 		Term:                     st.Term,
 		FeatureLevel:             cmp.Or(int(st.FeatureLevel), metrics.UnknownValue),
 		LastIndex:                st.LastIndex,
@@ -89,6 +90,25 @@ func (g gaugeSource) read() metrics.Gauges {
 		out.FilesystemFreeBytes, out.FilesystemSizeBytes = free, size
 	}
 	return out
+}
+
+// role returns the node's role, or "" if it is unknown. Only a node with --role proxy knows its role before it joins.
+func (g gaugeSource) role(st raftnode.Status) raftnode.Role {
+	if st.MembershipRole == "" && g.cfg.IsProxy() {
+		return raftnode.Proxy
+	}
+	return st.MembershipRole
+}
+
+// quorumAtRiskGauge returns the node's verdict on its quorum as 0 or 1, or metrics.UnknownValue if it has none.
+func quorumAtRiskGauge(h raftnode.Health) int {
+	switch {
+	case h.State == raftnode.Unavailable:
+		return metrics.UnknownValue
+	case h.QuorumAtRisk:
+		return 1
+	}
+	return 0
 }
 
 // alarmGauges returns whether each type of alarm is active. Inactive types are included so that their series exist.

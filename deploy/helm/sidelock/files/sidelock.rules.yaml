@@ -1,5 +1,5 @@
-# Alerts for sidelock clusters. Each cluster needs its own Prometheus job (see prometheus.yaml) or namespace.
-# Every rule keeps the namespace label, if the targets have one, because alerts are usually routed by it.
+# Alerts for sidelock clusters. The labels cluster, namespace and job identify a sidelock cluster, so all of its nodes
+# need the same values (see prometheus.yaml). The first two are optional, and every rule keeps them.
 # docs/operations/troubleshooting.md has a runbook for each alert.
 # To test the rules, run: promtool test rules sidelock.rules.test.yaml
 
@@ -16,7 +16,7 @@ groups:
           runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelocktargetdown
 
       - alert: SidelockNoLeader
-        expr: max by (namespace, job) (sidelock_raft_has_leader) == 0
+        expr: max by (cluster, namespace, job) (sidelock_raft_has_leader) == 0
         for: 30s
         labels: {severity: critical}
         annotations:
@@ -25,7 +25,7 @@ groups:
           runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelocknoleader
 
       - alert: SidelockNoCommits
-        expr: max by (namespace, job) (sidelock_raft_commit_wait_seconds) > 5
+        expr: max by (cluster, namespace, job) (sidelock_raft_commit_wait_seconds) > 5
         for: 30s
         labels: {severity: critical}
         annotations:
@@ -36,7 +36,7 @@ groups:
       # SidelockNoLeader requires at least one scraped sidecar. If Prometheus discovers no targets at all, SidelockDown
       # does not fire either, so add an alert on absent(up{job="YOURS"}).
       - alert: SidelockDown
-        expr: max by (namespace, job) (up{job=~".*sidelock.*"}) == 0
+        expr: max by (cluster, namespace, job) (up{job=~".*sidelock.*"}) == 0
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -44,21 +44,18 @@ groups:
           description: "Run `sidelock status` on one of their machines. If it prints `healthy`, the problem is between Prometheus and the sidecars. If no sidecar is running, no lock can be granted or renewed."
           runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockdown
 
-      # Clusters of one or two nodes never tolerate a failure. A three-node cluster tolerates none while a node
-      # restarts.
+      # A cluster with three voters tolerates no failure while one of them restarts.
       - alert: SidelockNoFailureTolerance
-        expr: >-
-          max by (namespace, job) (sidelock_raft_failure_tolerance) == 0
-          and on (namespace, job) sum by (namespace, job) (max by (namespace, job, role) (sidelock_nodes)) >= 3
+        expr: max by (cluster, namespace, job) (sidelock_raft_quorum_at_risk) == 1
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }}: one more voter failure will cause quorum loss"
-          description: "Locks are still available. Run `sidelock members` to find the missing node, then restart it or add another one."
+          description: "The cluster still has a quorum. Run `sidelock status` on a voter to see what is missing, then restart that node or add another one."
           runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelocknofailuretolerance
 
       - alert: SidelockMultipleClusters
-        expr: count by (namespace, job) (count by (namespace, job, cluster_id) (sidelock_cluster_info)) > 1
+        expr: count by (cluster, namespace, job) (count by (cluster, namespace, job, cluster_id) (sidelock_cluster_info)) > 1
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -73,11 +70,11 @@ groups:
       - alert: SidelockElectionWithoutLeader
         expr: >-
           (
-          max by (namespace, job, name) (sidelock_resource_holders{kind="election"})
-          or max by (namespace, job, name) (sidelock_election_is_leader) and on (namespace, job, name)
+          max by (cluster, namespace, job, name) (sidelock_resource_holders{kind="election"})
+          or max by (cluster, namespace, job, name) (sidelock_election_is_leader) and on (cluster, namespace, job, name)
           (max_over_time(sidelock_election_is_leader[1h]) == 1 or ALERTS{alertname="SidelockElectionWithoutLeader"})
           ) == 0
-          and on (namespace, job, name) sidelock_acquire_duration_seconds_count{kind="election"}
+          and on (cluster, namespace, job, name) sidelock_acquire_duration_seconds_count{kind="election"}
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -88,9 +85,9 @@ groups:
       # Fires on more than 10 expirations in 5 minutes, if that is over three times the rate of the preceding hour.
       - alert: SidelockExpirySpike
         expr: >-
-          sum by (namespace, job) (increase(sidelock_grants_ended_total{reason="expired"}[5m])) > 10
-          and on (namespace, job) sum by (namespace, job) (rate(sidelock_grants_ended_total{reason="expired"}[5m]))
-          > 3 * sum by (namespace, job) (rate(sidelock_grants_ended_total{reason="expired"}[1h] offset 5m))
+          sum by (cluster, namespace, job) (increase(sidelock_grants_ended_total{reason="expired"}[5m])) > 10
+          and on (cluster, namespace, job) sum by (cluster, namespace, job) (rate(sidelock_grants_ended_total{reason="expired"}[5m]))
+          > 3 * sum by (cluster, namespace, job) (rate(sidelock_grants_ended_total{reason="expired"}[1h] offset 5m))
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -101,8 +98,8 @@ groups:
       # Each election starts a new term. A rolling restart may cause one election per voter.
       - alert: SidelockLeaderFlapping
         expr: >-
-          max by (namespace, job) (sidelock_raft_term) - max by (namespace, job) (sidelock_raft_term offset 15m)
-          > 1 + max by (namespace, job) (sidelock_nodes{role="voter"})
+          max by (cluster, namespace, job) (sidelock_raft_term) - max by (cluster, namespace, job) (sidelock_raft_term offset 15m)
+          > 1 + max by (cluster, namespace, job) (sidelock_nodes{role="voter"})
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -114,8 +111,8 @@ groups:
       # link affects only one.
       - alert: SidelockLinkFlapping
         expr: >-
-          increase(sidelock_raft_leader_changes_total[15m]) / 2 - on (namespace, job) group_left ()
-          (max by (namespace, job) (sidelock_raft_term) - max by (namespace, job) (sidelock_raft_term offset 15m)) > 5
+          increase(sidelock_raft_leader_changes_total[15m]) / 2 - on (cluster, namespace, job) group_left ()
+          (max by (cluster, namespace, job) (sidelock_raft_term) - max by (cluster, namespace, job) (sidelock_raft_term offset 15m)) > 5
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -125,7 +122,7 @@ groups:
 
       # Only a successful round resets the metric, so the alert also fires for a job that fails every few minutes.
       - alert: SidelockRoundOverdue
-        expr: max by (namespace, job, name) (sidelock_round_overdue_seconds) > 60
+        expr: max by (cluster, namespace, job, name) (sidelock_round_overdue_seconds) > 60
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -134,7 +131,7 @@ groups:
           runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockroundoverdue
 
       - alert: SidelockTooManyOverdueJobs
-        expr: max by (namespace, job, api_key) (sidelock_round_overdue_omitted_jobs) > 0
+        expr: max by (cluster, namespace, job, api_key) (sidelock_round_overdue_omitted_jobs) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -145,7 +142,7 @@ groups:
       - alert: SidelockSlowFsync
         expr: >-
           histogram_quantile(0.99,
-          sum by (namespace, job, instance, le) (rate(sidelock_fsync_duration_seconds_bucket[5m]))) > 0.1
+          sum by (cluster, namespace, job, instance, le) (rate(sidelock_fsync_duration_seconds_bucket[5m]))) > 0.1
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -184,7 +181,7 @@ groups:
           runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockalarm
 
       - alert: SidelockAlarm
-        expr: max by (namespace, job, type) (sidelock_alarm{type=~"rounds_full|values_full|split_brain"}) == 1
+        expr: max by (cluster, namespace, job, type) (sidelock_alarm{type=~"rounds_full|values_full|split_brain"}) == 1
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -196,7 +193,7 @@ groups:
       - alert: SidelockNodeUnavailable
         expr: >-
           (sidelock_ready == 0 or sidelock_raft_has_leader == 0)
-          and on (namespace, job) max by (namespace, job) (sidelock_raft_has_leader) == 1
+          and on (cluster, namespace, job) max by (cluster, namespace, job) (sidelock_raft_has_leader) == 1
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -204,10 +201,24 @@ groups:
           description: "Clients of this node cannot acquire locks. Run `sidelock status` on that machine to see why."
           runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelocknodeunavailable
 
+      # Dedicated voters keep their Raft leader even if no application can reach them. A node that has not joined has a
+      # role only if it runs with --role proxy.
+      - alert: SidelockNodeUnavailable
+        expr: >-
+          max by (cluster, namespace, job)
+          (sidelock_raft_has_leader and on (cluster, namespace, job, instance) sidelock_role{role="proxy"} == 1) == 0
+          and on (cluster, namespace, job) max by (cluster, namespace, job) (sidelock_raft_has_leader) == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }}: no proxy can reach the Raft leader"
+          description: "The voters are running, but the clients of the proxies cannot acquire locks. Run `sidelock status` on a proxy to see why."
+          runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelocknodeunavailable
+
       # The `limit` label identifies the limit being approached. Templates cannot use a rule's own labels, so each limit
       # has a separate rule.
       - alert: SidelockNearLimit
-        expr: max by (namespace, job) (sidelock_leases) / max by (namespace, job) (sidelock_leases_limit) > 0.8
+        expr: max by (cluster, namespace, job) (sidelock_leases) / max by (cluster, namespace, job) (sidelock_leases_limit) > 0.8
         for: 5m
         labels: {severity: warning, limit: leases}
         annotations:
@@ -217,8 +228,8 @@ groups:
 
       - alert: SidelockNearLimit
         expr: >-
-          max by (namespace, job) (sidelock_state_bytes)
-          / max by (namespace, job) (sidelock_state_limit_bytes) > 0.8
+          max by (cluster, namespace, job) (sidelock_state_bytes)
+          / max by (cluster, namespace, job) (sidelock_state_limit_bytes) > 0.8
         for: 5m
         labels: {severity: warning, limit: bytes}
         annotations:
@@ -228,8 +239,8 @@ groups:
 
       - alert: SidelockNearLimit
         expr: >-
-          max by (namespace, job) (sidelock_value_bytes)
-          / max by (namespace, job) (sidelock_value_limit_bytes) > 0.8
+          max by (cluster, namespace, job) (sidelock_value_bytes)
+          / max by (cluster, namespace, job) (sidelock_value_limit_bytes) > 0.8
         for: 5m
         labels: {severity: warning, limit: values}
         annotations:
@@ -239,8 +250,8 @@ groups:
 
       - alert: SidelockNearLimit
         expr: >-
-          max by (namespace, job) (sidelock_round_histories)
-          / max by (namespace, job) (sidelock_round_histories_limit) > 0.8
+          max by (cluster, namespace, job) (sidelock_round_histories)
+          / max by (cluster, namespace, job) (sidelock_round_histories_limit) > 0.8
         for: 5m
         labels: {severity: warning, limit: rounds}
         annotations:
@@ -268,8 +279,14 @@ groups:
           description: "Free up disk space. The sidecar exits if the disk fills up."
           runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelocknearlimit
 
+      # The first rejection of an operation creates its series, so increase() alone would miss it. A series counts as new
+      # only if its node was scraped 5 minutes ago, because otherwise its rejections may be old.
       - alert: SidelockLeaseLimitReached
-        expr: sum by (namespace, job) (increase(sidelock_requests_total{code="too_many_leases"}[5m])) > 0
+        expr: >-
+          sum by (cluster, namespace, job) (
+          increase(sidelock_requests_total{code="too_many_leases"}[5m]) > 0
+          or (sidelock_requests_total{code="too_many_leases"} unless sidelock_requests_total{code="too_many_leases"} offset 5m)
+          and on (cluster, namespace, job, instance) sidelock_build_info offset 5m)
         for: 2m
         labels: {severity: critical}
         annotations:
@@ -281,8 +298,8 @@ groups:
       # a lock.
       - alert: SidelockQueueGrowing
         expr: >-
-          max by (namespace, job) (sidelock_waiters{kind="lock"})
-          - max by (namespace, job) (sidelock_waiters{kind="lock"} offset 10m) > 20
+          max by (cluster, namespace, job) (sidelock_waiters{kind="lock"})
+          - max by (cluster, namespace, job) (sidelock_waiters{kind="lock"} offset 10m) > 20
         for: 30m
         labels: {severity: warning}
         annotations:
@@ -291,7 +308,7 @@ groups:
           runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockqueuegrowing
 
       - alert: SidelockRequestsRejected
-        expr: sum by (namespace, job, op, code) (increase(sidelock_requests_total{code=~"quota_exceeded|value_quota_exceeded|too_many_waiters|too_many_requests|overloaded|unauthenticated|certificate_expired|forbidden|host_not_allowed"}[5m])) > 0
+        expr: sum by (cluster, namespace, job, op, code) (increase(sidelock_requests_total{code=~"quota_exceeded|value_quota_exceeded|too_many_waiters|too_many_requests|overloaded|unauthenticated|certificate_expired|forbidden|host_not_allowed"}[5m])) > 0
         for: 5m # clients retry after an isolated rejection
         labels: {severity: warning}
         annotations:
@@ -300,7 +317,7 @@ groups:
           runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockrequestsrejected
 
       - alert: SidelockVersionSkew
-        expr: count by (namespace, job) (count by (namespace, job, version) (sidelock_build_info)) > 1
+        expr: count by (cluster, namespace, job) (count by (cluster, namespace, job, version) (sidelock_build_info)) > 1
         for: 1h
         labels: {severity: warning}
         annotations:
