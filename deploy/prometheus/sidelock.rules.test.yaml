@@ -129,16 +129,15 @@ tests:
   - name: no failure tolerance left
     interval: 15s
     input_series:
-      - {series: 'sidelock_raft_failure_tolerance{job="sidelock", instance="a"}', values: '1x8 0x40'}
-      - {series: 'sidelock_raft_failure_tolerance{job="sidelock", instance="b"}', values: '1x8 0x40'}
-      - {series: 'sidelock_nodes{job="sidelock", instance="a", role="voter"}', values: '3x48'}
-      - {series: 'sidelock_nodes{job="sidelock", instance="a", role="non-voter"}', values: '0x48'}
-      - {series: 'sidelock_nodes{job="sidelock", instance="b", role="voter"}', values: '3x48'}
-      - {series: 'sidelock_raft_failure_tolerance{job="sidelock-healthy", instance="a"}', values: '0x48'} # a single-node cluster
+      - {series: 'sidelock_raft_quorum_at_risk{job="sidelock", instance="a"}', values: '0x8 1x40'}
+      - {series: 'sidelock_raft_quorum_at_risk{job="sidelock", instance="proxy"}', values: '0x48'} # unaware of --bootstrap-expect
+      # A single voter with many proxies.
+      - {series: 'sidelock_raft_quorum_at_risk{job="sidelock-healthy", instance="a"}', values: '0x48'}
+      - {series: 'sidelock_raft_failure_tolerance{job="sidelock-healthy", instance="a"}', values: '0x48'}
       - {series: 'sidelock_nodes{job="sidelock-healthy", instance="a", role="voter"}', values: '1x48'}
+      - {series: 'sidelock_nodes{job="sidelock-healthy", instance="a", role="proxy"}', values: '5x48'}
       # Two of three machines reboot in sequence, taking four minutes each.
-      - {series: 'sidelock_raft_failure_tolerance{job="sidelock-rolling", instance="a"}', values: '1x4 0x15 1x1 0x15 1x20'}
-      - {series: 'sidelock_nodes{job="sidelock-rolling", instance="a", role="voter"}', values: '3x60'}
+      - {series: 'sidelock_raft_quorum_at_risk{job="sidelock-rolling", instance="a"}', values: '0x4 1x15 0x1 1x15 0x20'}
     alert_rule_test:
       - {alertname: SidelockNoFailureTolerance, eval_time: 4m, exp_alerts: []}
       - {alertname: SidelockNoFailureTolerance, eval_time: 5m, exp_alerts: []}
@@ -148,7 +147,7 @@ tests:
           - exp_labels: {severity: critical, job: sidelock}
             exp_annotations:
               summary: "sidelock: one more voter failure will cause quorum loss"
-              description: "Locks are still available. Run `sidelock members` to find the missing node, then restart it or add another one."
+              description: "The cluster still has a quorum. Run `sidelock status` on a voter to see what is missing, then restart that node or add another one."
               runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelocknofailuretolerance
 
   - name: multiple clusters in one job
@@ -366,6 +365,35 @@ tests:
               description: "Held locks are still renewed. `sidelock locks` shows who holds the most. Release unused locks, or raise the limit."
               runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockleaselimitreached
 
+  - name: a single burst reaches the lease limit
+    interval: 1m
+    input_series:
+      - {series: 'sidelock_build_info{job="sidelock", instance="a"}', values: '1x20'}
+      - {series: 'sidelock_requests_total{job="sidelock", instance="a", op="lock_acquire", code="too_many_leases"}', values: '_x10 20x10'}
+      # Another operation was rejected long ago.
+      - {series: 'sidelock_build_info{job="sidelock-mixed", instance="a"}', values: '1x20'}
+      - {series: 'sidelock_requests_total{job="sidelock-mixed", instance="a", op="lock_acquire", code="too_many_leases"}', values: '7x20'}
+      - {series: 'sidelock_requests_total{job="sidelock-mixed", instance="a", op="election_campaign", code="too_many_leases"}', values: '_x10 20x10'}
+      # Prometheus starts to scrape a node whose rejections are old.
+      - {series: 'sidelock_build_info{job="sidelock-healthy", instance="a"}', values: '_x10 1x10'}
+      - {series: 'sidelock_requests_total{job="sidelock-healthy", instance="a", op="lock_acquire", code="too_many_leases"}', values: '_x10 20x10'}
+    alert_rule_test:
+      - {alertname: SidelockLeaseLimitReached, eval_time: 9m, exp_alerts: []}
+      - alertname: SidelockLeaseLimitReached
+        eval_time: 13m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: sidelock}
+            exp_annotations:
+              summary: "sidelock: new locks are rejected because a cluster limit has been reached"
+              description: "Held locks are still renewed. `sidelock locks` shows who holds the most. Release unused locks, or raise the limit."
+              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockleaselimitreached
+          - exp_labels: {severity: critical, job: sidelock-mixed}
+            exp_annotations:
+              summary: "sidelock-mixed: new locks are rejected because a cluster limit has been reached"
+              description: "Held locks are still renewed. `sidelock locks` shows who holds the most. Release unused locks, or raise the limit."
+              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockleaselimitreached
+      - {alertname: SidelockLeaseLimitReached, eval_time: 16m, exp_alerts: []}
+
   - name: alarms are raised and cleared
     interval: 1m
     input_series:
@@ -416,6 +444,51 @@ tests:
             exp_annotations:
               summary: "sidelock: partitioned is running but cannot grant locks"
               description: "Clients of this node cannot acquire locks. Run `sidelock status` on that machine to see why."
+              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelocknodeunavailable
+
+  - name: no proxy reaches the Raft leader
+    interval: 15s
+    input_series:
+      - {series: 'sidelock_raft_has_leader{job="sidelock", instance="voter"}', values: '1x16'}
+      - {series: 'sidelock_role{job="sidelock", instance="voter", role="proxy"}', values: '0x16'}
+      - {series: 'sidelock_raft_has_leader{job="sidelock", instance="a"}', values: '1x4 0x11'}
+      - {series: 'sidelock_role{job="sidelock", instance="a", role="proxy"}', values: '1x16'}
+      - {series: 'sidelock_raft_has_leader{job="sidelock", instance="b"}', values: '0x16'}
+      - {series: 'sidelock_role{job="sidelock", instance="b", role="proxy"}', values: '1x16'}
+      # One proxy among several is cut off.
+      - {series: 'sidelock_raft_has_leader{job="sidelock-healthy", instance="voter"}', values: '1x16'}
+      - {series: 'sidelock_role{job="sidelock-healthy", instance="voter", role="proxy"}', values: '0x16'}
+      - {series: 'sidelock_raft_has_leader{job="sidelock-healthy", instance="a"}', values: '1x16'}
+      - {series: 'sidelock_role{job="sidelock-healthy", instance="a", role="proxy"}', values: '1x16'}
+      - {series: 'sidelock_raft_has_leader{job="sidelock-healthy", instance="b"}', values: '0x16'}
+      - {series: 'sidelock_role{job="sidelock-healthy", instance="b", role="proxy"}', values: '1x16'}
+      # The only proxy is replaced, and its successor takes 90 seconds to join.
+      - {series: 'sidelock_raft_has_leader{job="sidelock-rolling", instance="voter"}', values: '1x16'}
+      - {series: 'sidelock_role{job="sidelock-rolling", instance="voter", role="proxy"}', values: '0x16'}
+      - {series: 'sidelock_raft_has_leader{job="sidelock-rolling", instance="old"}', values: '1x4 stale'}
+      - {series: 'sidelock_role{job="sidelock-rolling", instance="old", role="proxy"}', values: '1x4 stale'}
+      - {series: 'sidelock_raft_has_leader{job="sidelock-rolling", instance="new"}', values: '_x5 0x5 1x5'}
+      - {series: 'sidelock_role{job="sidelock-rolling", instance="new", role="proxy"}', values: '_x5 1x11'}
+      # There are no proxies. One voter is cut off, and another has not joined.
+      - {series: 'sidelock_raft_has_leader{job="sidelock-voters", instance="voter"}', values: '1x16'}
+      - {series: 'sidelock_role{job="sidelock-voters", instance="voter", role="proxy"}', values: '0x16'}
+      - {series: 'sidelock_raft_has_leader{job="sidelock-voters", instance="a"}', values: '0x16'}
+      - {series: 'sidelock_role{job="sidelock-voters", instance="a", role="proxy"}', values: '0x16'}
+      - {series: 'sidelock_raft_has_leader{job="sidelock-voters", instance="b"}', values: '0x16'}
+      # SidelockNoLeader covers a quorum loss.
+      - {series: 'sidelock_raft_has_leader{job="sidelock-leaderless", instance="voter"}', values: '0x16'}
+      - {series: 'sidelock_role{job="sidelock-leaderless", instance="voter", role="proxy"}', values: '0x16'}
+      - {series: 'sidelock_raft_has_leader{job="sidelock-leaderless", instance="a"}', values: '0x16'}
+      - {series: 'sidelock_role{job="sidelock-leaderless", instance="a", role="proxy"}', values: '1x16'}
+    alert_rule_test:
+      - {alertname: SidelockNodeUnavailable, eval_time: 3m, exp_alerts: []}
+      - alertname: SidelockNodeUnavailable
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: sidelock}
+            exp_annotations:
+              summary: "sidelock: no proxy can reach the Raft leader"
+              description: "The voters are running, but the clients of the proxies cannot acquire locks. Run `sidelock status` on a proxy to see why."
               runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelocknodeunavailable
 
   - name: the table of rounds fills up

@@ -13,23 +13,24 @@ import (
 	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
-// This repeats the promtool cases, which fire every rule, with clusters that differ in their namespace instead of
-// their job.
-func TestAlerts_EachKeepsNamespace(t *testing.T) {
+// This repeats the promtool cases, which fire every rule, with clusters that differ in another label than their job.
+func TestAlerts_EachKeepsClusterAndNamespace(t *testing.T) {
 	t.Parallel()
 	testenv.Require(t, "promtool")
-	addNamespaces := strings.NewReplacer(
-		`namespace="other", job=`, `namespace="other", job=`,
-		`job="sidelock-healthy"`, `namespace="healthy", job="sidelock"`,
-		`job=`, `namespace="shop", job=`,
-		`exp_labels: {`, `exp_labels: {namespace: shop, `,
-	)
-	dir := t.TempDir()
-	writeFile(t, filepath.Join(dir, filepath.Base(rulesFile)), readFile(t, rulesFile))
-	cases := filepath.Join(dir, "cases.yaml")
-	writeFile(t, cases, addNamespaces.Replace(readFile(t, rulesTestFile)))
-	if out, err := exec.Command("promtool", "test", "rules", cases).CombinedOutput(); err != nil {
-		t.Errorf("promtool test rules: %v\n%s", err, out)
+	for _, label := range []string{"cluster", "namespace"} {
+		addLabel := strings.NewReplacer(
+			`namespace="other", job=`, label+`="other", job=`,
+			`job="sidelock-healthy"`, label+`="healthy", job="sidelock"`,
+			`job=`, label+`="shop", job=`,
+			`exp_labels: {`, `exp_labels: {`+label+`: shop, `,
+		)
+		dir := t.TempDir()
+		writeFile(t, filepath.Join(dir, filepath.Base(rulesFile)), readFile(t, rulesFile))
+		cases := filepath.Join(dir, "cases.yaml")
+		writeFile(t, cases, addLabel.Replace(readFile(t, rulesTestFile)))
+		if out, err := exec.Command("promtool", "test", "rules", cases).CombinedOutput(); err != nil {
+			t.Errorf("promtool test rules, with the label %s: %v\n%s", label, err, out)
+		}
 	}
 }
 
@@ -55,6 +56,25 @@ func TestAlerts_ClustersInOneJob_AreSeparatedByNamespace(t *testing.T) {
 	p.await(`ALERTS{alertname="SidelockElectionWithoutLeader", namespace="shop", name="mail"}`,
 		`ALERTS{alertname="SidelockDown", namespace=""}`, `count(ALERTS{severity="critical"}) == 2`,
 		`absent_over_time(ALERTS{alertname="SidelockMultipleClusters"}[1h])`)
+}
+
+func TestAlerts_UnjoinedNode_IsCriticalOnlyWithRoleProxy(t *testing.T) {
+	t.Parallel()
+	testenv.Require(t, "prometheus")
+	flags := []string{"--ops-addr", "127.0.0.1:0"}
+	cluster := testcluster.Start(t, 1, flags...)
+	neverStarted := cluster.AddNode("never-started")
+	flags = slices.Concat(flags, testcluster.JoinArgs(neverStarted))
+	cluster.Nodes = cluster.NodesExcept(neverStarted)
+	cluster.AddNode("voter", slices.Concat(flags, []string{"--bootstrap-expect", "3"})...).Start()
+	proxy := cluster.AddNode("proxy", slices.Concat(flags, []string{"--role", "proxy"})...)
+	proxy.Start()
+	p := startPrometheus(t, cluster, "prometheus")
+	const critical = `ALERTS{alertname="SidelockNodeUnavailable", severity="critical"}`
+	p.await(critical, `count(sidelock_raft_has_leader) == 3 and count(sidelock_raft_quorum_at_risk) == 1`)
+
+	proxy.Kill()
+	p.await(`absent(`+critical+`)`, `count(ALERTS{alertname="SidelockNodeUnavailable", severity="warning"}) == 1`)
 }
 
 func TestElectionMetric_UnlistedName_HasSeriesButNoAlert(t *testing.T) {
