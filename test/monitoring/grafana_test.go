@@ -49,7 +49,8 @@ func TestDashboardAndAlerts_UseExistingSeries(t *testing.T) {
 		`max(sidelock_leases) / max(sidelock_leases_limit) > 0`, `max(sidelock_state_bytes) / max(sidelock_state_limit_bytes) > 0`,
 		`min(sidelock_filesystem_size_bytes - sidelock_filesystem_free_bytes) > 0`,
 		`max(sidelock_round_overdue_seconds{name="nightly"}) == 0`,
-		`max(sidelock_replica_staleness_seconds) < 5`, `min(sidelock_ready) == 1`)
+		`max(sidelock_replica_staleness_seconds) < 5`, `min(sidelock_ready) == 1`,
+		`count(sidelock_raft_quorum_at_risk == 0) == 3`)
 	load := newLoadGenerator(t, cluster)
 	for deadline := time.Now().Add(testenv.Timeout); len(queries) > 0; {
 		load.runIteration()
@@ -85,7 +86,7 @@ func readDashboard(t *testing.T) dashboard {
 
 // expandVariables substitutes Grafana's variables in a query.
 func (d dashboard) expandVariables(query string) string {
-	return strings.NewReplacer("$job", "sidelock", "$instance", ".*", "$__rate_interval", "1m",
+	return strings.NewReplacer("$cluster", ".*", "$job", "sidelock", "$instance", ".*", "$__rate_interval", "1m",
 		"$__range", strings.TrimPrefix(d.Time.From, "now-")).Replace(query)
 }
 
@@ -109,6 +110,20 @@ func dashboardQueries(t *testing.T) (queries []string) {
 		t.Errorf("only %d queries were found in %s", len(queries), dashboardFile)
 	}
 	return queries
+}
+
+func TestDashboard_EverySelector_HonorsClusterVariable(t *testing.T) {
+	t.Parallel()
+	selector := regexp.MustCompile(`\{[^}]*\}`)
+	for _, panel := range readDashboard(t).Panels {
+		for _, target := range panel.Targets {
+			for _, matchers := range selector.FindAllString(target.Expr, -1) {
+				if !strings.Contains(matchers, `cluster=~"$cluster"`) {
+					t.Errorf("panel %q mixes clusters: %s", panel.Title, target.Expr)
+				}
+			}
+		}
+	}
 }
 
 // wantAlerts checks that Prometheus has loaded every alert and can evaluate it, and that the alerts use only existing
