@@ -1,7 +1,7 @@
 # Three alternatives for discovering the sidecars; keep one. Each sidecar needs --ops-addr, usually on port 5627.
 #
 # The alerts and the dashboard require a separate job for each cluster, with "sidelock" in the job name. Two clusters in
-# one job trigger the SidelockMultipleClusters alert, unless their namespace labels differ.
+# one job trigger the SidelockMultipleClusters alert, unless their cluster or namespace labels differ.
 
 global:
   scrape_interval: 15s
