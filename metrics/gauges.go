@@ -75,7 +75,7 @@ type Gauges struct {
 	Holds          map[string]HoldCounts  // holds open on this node, by kind
 	Waiters        map[string]int         // by kind; nil if unknown
 	Leaderships    map[string]bool        // whether a candidate on this node leads, by election
-	LockAges       map[string]float64     // in seconds, by listed name
+	LockAges       map[string]float64     // in seconds, by listed name or prefix
 	Resources      []Resource             // resources selected for their own series
 	Rounds         []Round                // see MaxJobs
 	// OmittedOverdueJobs counts the overdue jobs that are not in Rounds, by the name of their API key.
@@ -208,7 +208,8 @@ func emitHoldersAndWaiters(emit func(string, float64, prometheus.Labels, string)
 	}
 	for name, seconds := range g.LockAges {
 		emit("lock_age_seconds", seconds, prometheus.Labels{"name": name},
-			"Seconds for which the oldest holder of a lock listed in --metrics-names has held it, or 0 if it is free."+helpSuffixMax)
+			"Seconds for which the oldest holder of a lock listed in --metrics-names has held it, or 0 if it is free. "+
+				"For a prefix, the greatest age among its locks, measured up to 15 s ago."+helpSuffixMax)
 	}
 	for _, n := range g.Resources {
 		labels := prometheus.Labels{"kind": n.Kind, "name": n.Name}

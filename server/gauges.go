@@ -28,6 +28,7 @@ type gaugeSource struct {
 	maxConns        int // limit on client connections
 	cfg             config.Serve
 	certExpiries    func() []mtls.CertExpiry
+	prefixAges      *prefixAges
 }
 
 func (g gaugeSource) read() metrics.Gauges {
@@ -120,7 +121,7 @@ func alarmGauges(active []alarm.Alarm) map[string]bool {
 	return gauges
 }
 
-// listedNames returns the exact names in --metrics-names. Prefixes have no gauges, because those would need a scan.
+// listedNames returns the exact names in --metrics-names.
 func (g gaugeSource) listedNames() (names []string) {
 	for _, name := range g.cfg.MetricsNames {
 		if _, isPrefix := metrics.ParsePrefix(name); !isPrefix {
@@ -157,7 +158,7 @@ func (g gaugeSource) addHoldersAndWaiters(out *metrics.Gauges) {
 	if !out.HasState {
 		return
 	}
-	out.LockAges = map[string]float64{}
+	out.LockAges = g.prefixAges.read()
 	for _, name := range g.listedNames() {
 		out.LockAges[name] = g.node.LockAge(name).Seconds()
 		for _, kind := range []lease.ResourceKind{lease.KindLock, lease.KindElection} {
