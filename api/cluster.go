@@ -45,10 +45,13 @@ type Member struct {
 	MemberRef
 	Role        string        `json:"role"` // "voter", "non-voter" or "proxy"
 	Zone        *string       `json:"zone"`
-	Healthy     bool          `json:"healthy"`
+	Healthy     *bool         `json:"healthy"` // nil if unknown
 	LastContact *Milliseconds `json:"last_contact_ms"`
 	Version     *string       `json:"version"`
 }
+
+// IsHealthy reports whether the node is known to be healthy.
+func (m Member) IsHealthy() bool { return m.Healthy != nil && *m.Healthy }
 
 // MemberRef identifies a node.
 type MemberRef struct {

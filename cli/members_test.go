@@ -152,3 +152,18 @@ func TestShow_HolderSidecarUnreachable_IsMarked(t *testing.T) {
 	s.on("GET /v1/locks/nightly", 200, nightlyHeld)
 	mustContain(t, invokeOn(t, s, ExitOK, "show", "nightly").stdout, "n1 (unreachable)")
 }
+
+func TestProxy_HealthUnknown_IsNotShownAsDown(t *testing.T) {
+	s := newFakeSidecar(t)
+	proxy := strings.NewReplacer(`"a1"`, `"n1"`, `"healthy":true`, `"healthy":null`).Replace(proxyMember)
+	s.on("GET /v1/cluster", 200, clusterJSON("null", "-1", proxy, voterDown))
+	s.on("GET /v1/locks/nightly", 200, nightlyHeld)
+	wantText(t, invokeOn(t, s, ExitOK, "members").stdout, `
+		NAME  ID      ROLE   ZONE  HEALTHY  LAST CONTACT  VERSION  ADDRESS
+		n3    n_cccc  voter  -     no       4m ago        1.0.0    10.0.0.3:5626
+		n1    n_eeee  proxy  -     unknown  9ms ago       1.1.0    10.0.0.5:5626
+	`)
+	if got := invokeOn(t, s, ExitOK, "show", "nightly").stdout; strings.Contains(got, "unreachable") {
+		t.Errorf("the holder's sidecar is marked as unreachable:\n%s", got)
+	}
+}

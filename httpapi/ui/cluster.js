@@ -23,10 +23,10 @@ export async function readOptions() {
   return { consistency: cluster.node.role === 'proxy' ? '' : 'local' };
 }
 
-/** Describes what is wrong with the named node, or returns '' if it is healthy. Holders on that node may be dead. */
+/** Describes what is wrong with the named node, or returns '' if it may be healthy. Holders on that node may be dead. */
 export function nodeProblem(name) {
   const matches = (cluster?.members ?? []).filter((m) => m.name === name);
-  if (!name || matches.some((m) => m.healthy)) return '';
+  if (!name || matches.some((m) => m.healthy !== false)) return '';
   if (matches.length) return 'is unreachable';
   return cluster?.raft_leader ? 'has left the cluster' : ''; // without a Raft leader, the list may omit proxies
 }

@@ -25,6 +25,7 @@ export function renderMembers(ownHealth = '') {
   const { node, members, raft_leader: leader } = cluster;
   const health = (m) => {
     if (ownHealth) return m.id === node.id ? ownHealth : 'unknown';
+    if (m.healthy === null) return 'unknown';
     return m.healthy ? 'healthy' : 'unreachable';
   };
   const rows = members.map((m) =>
@@ -50,7 +51,7 @@ export const summarizeCluster = () => ({
   count: cluster.members.length,
   complete: listsAllMembers(),
   alerts: [
-    { count: cluster.members.filter((m) => !m.healthy).length, label: 'unreachable', severity: 'bad' },
+    { count: cluster.members.filter((m) => m.healthy === false).length, label: 'unreachable', severity: 'bad' },
     { count: clientsInJeopardy, label: 'in jeopardy', severity: 'bad' },
   ],
 });

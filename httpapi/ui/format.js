@@ -118,7 +118,7 @@ export function diffCluster(previous, current) {
     const old = previousByID.get(m.id);
     if (!old) changes.push({ message: `${nameOf(m)} joined as ${m.role}` });
     else if (old.role !== m.role) changes.push({ message: `${nameOf(m)} is now ${m.role}, was ${old.role}` });
-    if (!old || old.healthy === m.healthy) continue;
+    if (!old || m.healthy === null || (old.healthy ?? true) === m.healthy) continue; // null means unknown
     if (m.healthy) changes.push({ message: `${nameOf(m)} is reachable again` });
     else changes.push({ message: `${nameOf(m)} is unreachable`, bad: true });
   }

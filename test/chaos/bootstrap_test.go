@@ -28,7 +28,7 @@ func TestBootstrap_ThreeNodes_EveryNodeServesRequests(t *testing.T) {
 				return fmt.Errorf("want cluster %s with three members and a failure tolerance of 1: %s", id, a)
 			}
 			for _, m := range a.Body.Members {
-				if m.Role != "voter" || !m.Healthy {
+				if m.Role != "voter" || !m.IsHealthy() {
 					return fmt.Errorf("%s is no healthy voter: %s", m.Name, a)
 				}
 			}

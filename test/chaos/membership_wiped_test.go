@@ -53,7 +53,7 @@ func TestMembership_VoterWiped_PromotesNonVoter(t *testing.T) {
 		}
 		testcluster.Eventually(t, testenv.Timeout, "a non-voter to vote in place of "+lost.Name, func() error {
 			voters := slices.DeleteFunc(g.Leader().Members(), func(m api.Member) bool { return m.Role != "voter" })
-			if len(voters) != 3 || slices.ContainsFunc(voters, func(m api.Member) bool { return !m.Healthy || m.ID == old }) {
+			if len(voters) != 3 || slices.ContainsFunc(voters, func(m api.Member) bool { return !m.IsHealthy() || m.ID == old }) {
 				return fmt.Errorf("%+v", voters)
 			}
 			return nil

@@ -75,7 +75,7 @@ func awaitVotersByZone(t *testing.T, n *testcluster.Node, want map[string]int) {
 func votersByZone(n *testcluster.Node) map[string]int {
 	in := map[string]int{}
 	for _, m := range n.Members() {
-		if m.Role == "voter" && m.Healthy && m.Zone != nil {
+		if m.Role == "voter" && m.IsHealthy() && m.Zone != nil {
 			in[*m.Zone]++
 		}
 	}

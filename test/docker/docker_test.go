@@ -288,7 +288,7 @@ func (p *composeProject) awaitHealthy() {
 			}
 			healthy := 0
 			for _, m := range c.Members {
-				if m.Healthy && m.Role == "voter" {
+				if m.IsHealthy() && m.Role == "voter" {
 					healthy++
 				}
 			}

@@ -589,6 +589,29 @@ func TestPage_OnProxy_ShowsClusterState(t *testing.T) {
 	p.awaitText(rowSelector("lock", "a"), "web-0")
 }
 
+func TestPage_QuorumLoss_OtherProxyIsUnknown(t *testing.T) {
+	t.Parallel()
+	g := testcluster.Start(t, 1)
+	voter := g.Nodes[0]
+	flags := append([]string{"--role", "proxy", "--bootstrap-expect", "1"}, testcluster.JoinArgs(voter)...)
+	here, other := g.AddNode("web-7", flags...), g.AddNode("web-8", flags...)
+	here.Start()
+	other.Start()
+	g.AwaitReady()
+	other.Post("/v1/locks/a", "owner", "web-0", "ttl", "10m").Want(t, 201)
+	p := openPage(t, here, "?page_size=1000)", "status of 503")
+	p.awaitText(rowSelector("lock", "a"), "web-0")
+	p.showView("cluster")
+	p.awaitText("#cluster-count", "3 nodes")
+	voter.Kill()
+	p.awaitText("#cluster-count", "1 unreachable")
+	p.awaitCondition(`[...document.querySelectorAll("#member-rows tr")].some((row) => /web-8.*unknown/s.test(row.textContent))`)
+	p.awaitText("#nav-cluster .alert", "1 unreachable")
+	if text := mustEvaluate[string](p, "document.body.textContent"); strings.Contains(text, "web-8 is unreachable") {
+		t.Errorf("the page calls a running proxy unreachable:\n%s", text)
+	}
+}
+
 // acquireMany acquires count locks concurrently, as many independent clients would.
 func acquireMany(t *testing.T, n *testcluster.Node, count int) {
 	t.Helper()

@@ -222,7 +222,7 @@ func (s symptom) appearsIn(status api.Cluster, faulty string) bool {
 	switch s {
 	case unreachable: // without a Raft leader, healthy nodes may look unreachable too
 		return status.Health.Available &&
-			slices.ContainsFunc(status.Members, func(m api.Member) bool { return m.Name == faulty && !m.Healthy })
+			slices.ContainsFunc(status.Members, func(m api.Member) bool { return m.Name == faulty && !m.IsHealthy() })
 	case unlisted:
 		return !slices.ContainsFunc(status.Members, func(m api.Member) bool { return m.Name == faulty })
 	case badDisk:

@@ -185,7 +185,7 @@ func (n *Node) Roles() (r Roles) {
 		case "proxy":
 			r.Proxies = append(r.Proxies, m.Name)
 		}
-		if !m.Healthy {
+		if !m.IsHealthy() {
 			r.Unhealthy = append(r.Unhealthy, m.Name)
 		}
 	}
