@@ -368,14 +368,18 @@ tests:
   - name: a single burst reaches the lease limit
     interval: 1m
     input_series:
-      - {series: 'sidelock_build_info{job="sidelock", instance="a"}', values: '1x20'}
+      - {series: 'sidelock_ready{job="sidelock", instance="a"}', values: '1x20'}
       - {series: 'sidelock_requests_total{job="sidelock", instance="a", op="lock_acquire", code="too_many_leases"}', values: '_x10 20x10'}
       # Another operation was rejected long ago.
-      - {series: 'sidelock_build_info{job="sidelock-mixed", instance="a"}', values: '1x20'}
+      - {series: 'sidelock_ready{job="sidelock-mixed", instance="a"}', values: '1x20'}
       - {series: 'sidelock_requests_total{job="sidelock-mixed", instance="a", op="lock_acquire", code="too_many_leases"}', values: '7x20'}
       - {series: 'sidelock_requests_total{job="sidelock-mixed", instance="a", op="election_campaign", code="too_many_leases"}', values: '_x10 20x10'}
+      # A target gets another label, which makes its old rejections a new series.
+      - {series: 'sidelock_ready{job="sidelock-relabeled", instance="a"}', values: '1x9 stale'}
+      - {series: 'sidelock_ready{job="sidelock-relabeled", instance="a", team="x"}', values: '_x10 1x10'}
+      - {series: 'sidelock_requests_total{job="sidelock-relabeled", instance="a", team="x", op="lock_acquire", code="too_many_leases"}', values: '_x10 20x10'}
       # Prometheus starts to scrape a node whose rejections are old.
-      - {series: 'sidelock_build_info{job="sidelock-healthy", instance="a"}', values: '_x10 1x10'}
+      - {series: 'sidelock_ready{job="sidelock-healthy", instance="a"}', values: '_x10 1x10'}
       - {series: 'sidelock_requests_total{job="sidelock-healthy", instance="a", op="lock_acquire", code="too_many_leases"}', values: '_x10 20x10'}
     alert_rule_test:
       - {alertname: SidelockLeaseLimitReached, eval_time: 9m, exp_alerts: []}

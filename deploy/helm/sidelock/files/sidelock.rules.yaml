@@ -280,13 +280,13 @@ groups:
           runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelocknearlimit
 
       # The first rejection of an operation creates its series, so increase() alone would miss it. A series counts as new
-      # only if its node was scraped 5 minutes ago, because otherwise its rejections may be old.
+      # only if its node was scraped with the same labels 5 minutes ago, because otherwise its rejections may be old.
       - alert: SidelockLeaseLimitReached
         expr: >-
           sum by (cluster, namespace, job) (
           increase(sidelock_requests_total{code="too_many_leases"}[5m]) > 0
           or (sidelock_requests_total{code="too_many_leases"} unless sidelock_requests_total{code="too_many_leases"} offset 5m)
-          and on (cluster, namespace, job, instance) sidelock_build_info offset 5m)
+          and ignoring (op, code) sidelock_ready offset 5m)
         for: 2m
         labels: {severity: critical}
         annotations:
