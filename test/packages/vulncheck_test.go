@@ -53,17 +53,13 @@ func TestVulncheck_DatabaseUnreachable_UsesSnapshot(t *testing.T) {
 	wantVulncheck(t, newVulncheckProgram(t), true, "using its snapshot of 20", "-db", db.URL)
 }
 
-func TestVulncheck_UnusualGoVersion_DoesNotPassUnchecked(t *testing.T) {
-	program, db := newVulncheckProgram(t), writeAdvisory(t, affected("stdlib", "strings", "ToUpper", "1.99.1"))
-	bin, realGo := t.TempDir(), strings.TrimSpace(run(t, nil, "sh", "-c", "command -v go"))
-	t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
-	for version, want := range map[string]string{"devel": "released version"} {
-		script := fmt.Sprintf("#!/bin/sh\n[ \"$*\" = 'env GOVERSION' ] && echo %s || exec %s \"$@\"\n", version, realGo)
-		if err := os.WriteFile(bin+"/go", []byte(script), 0o700); err != nil {
-			t.Fatal(err)
-		}
-		wantVulncheck(t, program, false, want, "--release", "-db", db)
+func TestVulncheck_UnreleasedGo_StopsRelease(t *testing.T) {
+	bin := t.TempDir()
+	if err := os.WriteFile(bin+"/go", []byte("#!/bin/sh\necho devel\n"), 0o700); err != nil {
+		t.Fatal(err)
 	}
+	t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
+	wantVulncheck(t, newVulncheckProgram(t), false, "released version", "--release")
 }
 
 func TestVulncheck_ScanFails_Fails(t *testing.T) {
