@@ -2,6 +2,8 @@ package httpapi_test
 
 import (
 	"net/http"
+	"runtime/debug"
+	"slices"
 	"strings"
 	"testing"
 
@@ -52,9 +54,12 @@ func withJSONBody(h *reusableRequest) *reusableRequest {
 
 // Allocation counts do not depend on the machine. Timing is left to the benchmark below.
 func TestHotPath_AllocationsAreBounded(t *testing.T) {
+	if info, ok := debug.ReadBuildInfo(); ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
+		t.Skip("the race detector makes sync.Pool drop items at random")
+	}
 	handler := httpapi.New(httpapi.Config{Node: &benchNode{newFakeNode()}}).Handler()
 	for name, h := range hotPathRequests() {
-		const most = 33 // normally at most 25, but the race detector makes the net/http and JSON pools drop items
+		const most = 29
 		if n := testing.AllocsPerRun(200, func() { h.serve(handler) }); n > most {
 			t.Errorf("%s: %v allocations, at most %d", name, n, most)
 		} else {
