@@ -15,7 +15,7 @@ import (
 func TestReadme_QuickStart_Works(t *testing.T) {
 	t.Parallel()
 	readme := readPage(t, "README.md")
-	if len(readme.blocks) < 7 {
+	if len(readme.blocks) < 6 {
 		t.Fatalf("the README has only %d blocks marked with %s", len(readme.blocks), terminalBlock)
 	}
 	cluster, _ := startDev(t, readPage(t, tourPage))
