@@ -39,7 +39,7 @@ func TestPrefixAges_FrequentScrapes_ScanEvery15Seconds(t *testing.T) {
 		if got := ages.read()["order-*"]; got != 60 || *scans != 1 {
 			t.Errorf("got %v after %d scans, want 60 from the first", got, *scans)
 		}
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		if got := ages.read()["order-*"]; got != 0 || *scans != 2 {
 			t.Errorf("got %v after %d scans, want 0 from the second", got, *scans)
 		}
