@@ -85,7 +85,7 @@ renew_loop() {
     elif [[ $state = releasing ]]; then
       [[ $code =~ ^(000|429|5) ]] || new_lease
     elif [[ $deadline && $now -ge $deadline ]]; then
-      # A deadline that has passed is final, whatever the response says. The lease may still block the lock.
+      # A deadline that has passed is final, regardless of the response. The lease may still block the lock.
       rm -f "$dir/grant"
       state=releasing delay_ms=0
     elif [[ $code = 20[01] ]]; then

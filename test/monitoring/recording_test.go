@@ -246,7 +246,7 @@ tests:
 }
 
 // expandingNotation returns the samples of a series in promtool's syntax. As in Prometheus, a series that is missing from
-// a scrape becomes stale at once.
+// a scrape becomes stale immediately.
 func (p phase) expandingNotation(series string) string {
 	if value, found := p.values[series]; found {
 		return fmt.Sprintf("%f+0x%d", value, p.samples-1)

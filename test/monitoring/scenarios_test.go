@@ -102,7 +102,7 @@ var scenarios = []struct {
 		},
 	},
 	{
-		name: "quorum loss beside a healthy cluster", voters: 3,
+		name: "quorum loss next to a healthy cluster", voters: 3,
 		setup:  (*scenario).addStaging,
 		event:  (*scenario).loseQuorum,
 		status: status{all: unavailable, except: map[string]string{"staging": healthy}},

@@ -155,7 +155,7 @@ func TestLockScript_StandbyIsElected_WorksAndConfirms(t *testing.T) {
 
 func TestLockScript_WhileWorking_LosesLockOnlyAtDeadlineOr410(t *testing.T) {
 	t.Parallel()
-	const validFor = scriptedTTL / 2 // a renewal is due at once
+	const validFor = scriptedTTL / 2 // a renewal is due immediately
 	grant := exchange{method: "POST", status: 201, body: grantJSON(1, 0, validFor)}
 	nextGrant := exchange{method: "POST", newLease: true, status: 201, body: grantJSON(9, 0, scriptedTTL)}
 	for name, exchanges := range map[string][]exchange{
