@@ -88,6 +88,10 @@ func TestPipeline_LargeHold_CountsSeveralTimes(t *testing.T) {
 	for i := range 16 {
 		names = append(names, fmt.Sprintf(`"team-a.%0248d"`, i))
 	}
+	var pairs []string
+	for i := range 64 {
+		pairs = append(pairs, fmt.Sprintf(`"k%d":"v"`, i))
+	}
 	for _, tt := range []struct {
 		name, fields string
 		want         int
@@ -95,6 +99,8 @@ func TestPipeline_LargeHold_CountsSeveralTimes(t *testing.T) {
 		{"small", `"op":"hold","name":"team-a","metadata":{"k":"v"}`, 1},
 		{"metadata", `"op":"hold","name":"team-a","metadata":{"k":"` + strings.Repeat("v", 3000) + `"}`, 3},
 		{"multi-lock", `"op":"resume","names":[` + strings.Join(names, ",") + `]`, 4},
+		{"short pairs", `"op":"hold","name":"team-a","metadata":{` + strings.Join(pairs, ",") + `}`, 3},
+		{"any parameter", `"op":"hold","name":"team-a","owner":"` + strings.Repeat(`\u006f`, 256) + `"`, 2},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			s, _ := newRestartedSidecar(t)
