@@ -31,7 +31,7 @@ func newRestartedSidecar(t *testing.T) (*sharedSidecar, *atomic.Int64) {
 			<-ctx.Done()
 		}
 		claims := []lease.Claim{{Name: "team-a", State: lease.ClaimHolding}}
-		return lease.QueryResult{Lease: &lease.Result{Claims: claims}}, locks.ReadInfo{}, ctx.Err()
+		return lease.QueryResult{Lease: &lease.Result{LeaseResult: lease.LeaseResult{Claims: claims}}}, locks.ReadInfo{}, ctx.Err()
 	}
 	return newSharedSidecar(t, node, 0), opened
 }

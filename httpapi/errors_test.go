@@ -57,8 +57,16 @@ func TestProblem_StateMachineRejections(t *testing.T) {
 		}
 		node := newFakeNode()
 		node.do = func(context.Context, lease.Command) (locks.TimedResult, error) {
-			return locks.TimedResult{Result: lease.Result{Code: code, Index: 7, InvalidParam: "owner", QueueLength: 1,
-				Holders: []lease.Holder{holder}, RetryAfter: 1100 * time.Millisecond}}, nil
+			return locks.TimedResult{Result: lease.Result{
+				Code:  code,
+				Index: 7,
+				Rejection: lease.Rejection{
+					InvalidParam: "owner",
+					QueueLength:  1,
+					Holders:      []lease.Holder{holder},
+					RetryAfter:   1100 * time.Millisecond,
+				},
+			}}, nil
 		}
 		// A release can fail with the most codes, but not with lock_held. An acquire cannot fail because of a token.
 		method, path := "DELETE", "/v1/locks/a"
@@ -100,8 +108,10 @@ func TestProblem_StateMachineRejections(t *testing.T) {
 func TestProblem_LockHeld_ListsHoldersWithoutLeaseIDs(t *testing.T) {
 	node := newFakeNode()
 	node.do = func(context.Context, lease.Command) (locks.TimedResult, error) {
-		return locks.TimedResult{Result: lease.Result{Code: lease.LockHeld, QueueLength: 1,
-			Holders: []lease.Holder{holder, gone}}}, nil
+		return locks.TimedResult{Result: lease.Result{
+			Code:      lease.LockHeld,
+			Rejection: lease.Rejection{QueueLength: 1, Holders: []lease.Holder{holder, gone}},
+		}}, nil
 	}
 	_, got := responseTo(t, node, formRequest("POST", "/v1/locks/deploy", ""))
 	const want = `"queue_length":1,"holders":[{"owner":"web-1","token":41,"limit":1,"held_ms":8200,"expires_in_ms":9100,"metadata":{}},{"owner":"cron","token":44,"limit":1,"held_ms":0,"expires_in_ms":60000,"metadata":{},"end_reason":"force_released"}]}`
@@ -113,11 +123,16 @@ func TestProblem_LockHeld_ListsHoldersWithoutLeaseIDs(t *testing.T) {
 func TestProblem_LeaseEnded_ReportsReasonAndTime(t *testing.T) {
 	node := newFakeNode()
 	node.do = func(context.Context, lease.Command) (locks.TimedResult, error) {
-		return locks.TimedResult{Result: lease.Result{Code: lease.LeaseEnded, EndReason: lease.ReasonForceReleased,
-			EndedAgo: 1500 * time.Millisecond, Message: "stuck"}}, nil
+		return locks.TimedResult{Result: lease.Result{
+			Code:        lease.LeaseEnded,
+			Termination: lease.Termination{EndReason: lease.ReasonForceReleased, EndedAgo: 1500 * time.Millisecond, Message: "stuck"},
+		}}, nil
 	}
 	node.query = func(context.Context, lease.Query, locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
-		ended := lease.Result{Code: lease.LeaseEnded, EndReason: lease.ReasonForceReleased, EndedAgo: 1500 * time.Millisecond, Message: "stuck"}
+		ended := lease.Result{
+			Code:        lease.LeaseEnded,
+			Termination: lease.Termination{EndReason: lease.ReasonForceReleased, EndedAgo: 1500 * time.Millisecond, Message: "stuck"},
+		}
 		return lease.QueryResult{Code: lease.LeaseEnded, Lease: &ended, Index: 7}, locks.ReadInfo{Index: 7}, nil
 	}
 	h := httpapi.New(httpapi.Config{Node: node}).Handler()
@@ -244,7 +259,10 @@ func TestRetryAfter_IsWholeSecondsWithinBounds(t *testing.T) {
 	for after, want := range map[time.Duration]int{0: 1, 1: 1, time.Second: 1, 1001 * time.Millisecond: 2, time.Hour: 15} {
 		node := newFakeNode()
 		node.acquire = func(context.Context, *lease.Acquire, time.Duration) (locks.TimedResult, error) {
-			return locks.TimedResult{Result: lease.Result{Code: lease.WaitTimeout, RetryAfter: after}}, nil
+			return locks.TimedResult{Result: lease.Result{
+				Code:      lease.WaitTimeout,
+				Rejection: lease.Rejection{RetryAfter: after},
+			}}, nil
 		}
 		resp := doRequest(t, httpapi.New(httpapi.Config{Node: node}).Handler(), formRequest("POST", "/v1/locks/a", "wait=1s"))
 		if got := resp.Header.Get("Retry-After"); got != strconv.Itoa(want) {

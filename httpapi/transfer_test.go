@@ -13,7 +13,11 @@ import (
 )
 
 func TestTransfer_RequiresAdministratorAndIsAudited(t *testing.T) {
-	node, log, result := newFakeNode(), &safeBuffer{}, lease.Result{Owner: "web-0", Token: 5, Successor: "web-1"}
+	node, log, result := newFakeNode(), &safeBuffer{}, lease.Result{
+		Owner:         "web-0",
+		Token:         5,
+		ReleaseResult: lease.ReleaseResult{Successor: "web-1"},
+	}
 	node.do = func(context.Context, lease.Command) (locks.TimedResult, error) {
 		return locks.TimedResult{Result: result}, nil
 	}
@@ -34,7 +38,7 @@ func TestTransfer_RequiresAdministratorAndIsAudited(t *testing.T) {
 	if c := lastCommandAs[*lease.Transfer](t, node); c.Token != 5 || c.Successor != "web-1" {
 		t.Errorf("command is %+v", c)
 	}
-	result = lease.Result{Code: lease.NoSuccessor, Detail: lease.DetailNoStandby}
+	result = lease.Result{Code: lease.NoSuccessor, Rejection: lease.Rejection{Detail: lease.DetailNoStandby}}
 	want("no standby", doRequest(t, open.AdminHandler(), formRequest("POST", path, "token=5")).StatusCode, 409)
 	if records := regexp.MustCompile(`msg=transferred .*election=team-a owner=web-0 token=5 successor=web-1\n`).FindAllString(log.String(), -1); len(records) != 1 {
 		t.Errorf("audit log:\n%s", log)

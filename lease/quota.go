@@ -47,17 +47,16 @@ func (s *commandExecutor) checkQuota(a Account, newLease bool, extraLocks int, e
 	case a.APIKeyQuota > 0 && s.quotaUsageByAPIKey[a.APIKeyName]+extraLocks >= int(a.APIKeyQuota):
 		return Result{Code: QuotaExceeded}, true
 	case newLease && uint64(s.leases.Len()) >= cfg.MaxLeases:
-		return Result{Code: TooManyLeases, Detail: DetailMaxLeases, ExceededLimit: cfg.MaxLeases}, true
+		return Result{Code: TooManyLeases, Rejection: Rejection{Detail: DetailMaxLeases, ExceededLimit: cfg.MaxLeases}}, true
 	case tracked >= cfg.MaxTombstones:
 		return Result{
-			Code:          TooManyLeases,
-			Detail:        DetailMaxTombstones,
-			ExceededLimit: cfg.MaxTombstones,
+			Code:      TooManyLeases,
+			Rejection: Rejection{Detail: DetailMaxTombstones, ExceededLimit: cfg.MaxTombstones},
 		}, true
 	case s.tombstones.countByAPIKey[hashAPIKeyName(a.APIKeyName)] >= a.share(cfg.MaxTombstones-tracked):
-		return Result{Code: QuotaExceeded, Detail: DetailAPIKeyTombstoneQuota}, true
+		return Result{Code: QuotaExceeded, Rejection: Rejection{Detail: DetailAPIKeyTombstoneQuota}}, true
 	case newLease && s.quotaUsageByAPIKey[a.APIKeyName] >= leaseShare(cfg.MaxLeases-uint64(s.leases.Len())):
-		return Result{Code: QuotaExceeded, Detail: DetailAPIKeyLeaseShare}, true
+		return Result{Code: QuotaExceeded, Rejection: Rejection{Detail: DetailAPIKeyLeaseShare}}, true
 	}
 	rejected := s.checkStateBytes(a.APIKeyName, extraBytes)
 	return rejected, rejected.Code != OK
@@ -68,9 +67,9 @@ func (s *commandExecutor) checkStateBytes(keyName string, extraBytes uint64) Res
 	switch limit := s.settings.MaxStateBytes; {
 	case extraBytes == 0:
 	case s.totals.stateBytes+extraBytes > limit:
-		return Result{Code: TooManyLeases, Detail: DetailMaxBytes, ExceededLimit: limit}
+		return Result{Code: TooManyLeases, Rejection: Rejection{Detail: DetailMaxBytes, ExceededLimit: limit}}
 	case s.stateBytesByAPIKey[keyName] >= leaseShare(limit-s.totals.stateBytes):
-		return Result{Code: QuotaExceeded, Detail: DetailAPIKeyLeaseShare}
+		return Result{Code: QuotaExceeded, Rejection: Rejection{Detail: DetailAPIKeyLeaseShare}}
 	}
 	return Result{}
 }

@@ -47,7 +47,7 @@ func (m *refModel) transfer(c *Transfer) Result {
 	choices[0].transfer = TransferPending
 	l := m.lease(leaders[0].lease)
 	m.revoke(l, leaders[0], ReasonTransferred, c.Message)
-	return Result{Token: c.Token, MaxTimeUntilFree: l.deadline.Sub(m.clock)}
+	return Result{Token: c.Token, ReleaseResult: ReleaseResult{MaxTimeUntilFree: l.deadline.Sub(m.clock)}}
 }
 
 // reviewSuccessor makes the first responsive standby the successor, if there is one.

@@ -11,7 +11,9 @@ import (
 func TestRejectionMessage_EveryDetail_HasMessage(t *testing.T) {
 	seen := map[string]lease.RejectionDetail{}
 	for d := lease.DetailLeaseForOtherResource; d <= lease.DetailAPIKeyValueQuota; d++ {
-		text := rejectionMessage(&Problem{Result: &lease.Result{Detail: d, ExceededLimit: 1}})
+		text := rejectionMessage(&Problem{Result: &lease.Result{
+			Rejection: lease.Rejection{Detail: d, ExceededLimit: 1},
+		}})
 		if before, again := seen[text]; text == "" || again {
 			t.Errorf("details %d and %d have the sentence %q", before, d, text)
 		}
@@ -20,7 +22,7 @@ func TestRejectionMessage_EveryDetail_HasMessage(t *testing.T) {
 }
 
 func TestRejectionMessage_MultiLock_NamesHeldLock(t *testing.T) {
-	p := &Problem{Result: &lease.Result{Code: lease.LockHeld, UnavailableNameIndex: 1}, LockNames: []string{"a", "b"}}
+	p := &Problem{Result: &lease.Result{Code: lease.LockHeld, Rejection: lease.Rejection{UnavailableNameIndex: 1}}, LockNames: []string{"a", "b"}}
 	if got, want := rejectionMessage(p), "b is free, but an earlier multi-lock request is queued for it"; got != want {
 		t.Errorf("%q", got)
 	}
@@ -31,7 +33,10 @@ func TestRejectionMessage_MultiLock_NamesHeldLock(t *testing.T) {
 }
 
 func TestRejectionMessage_MultiLockWithLimit_NamesParameter(t *testing.T) {
-	p := &Problem{Result: &lease.Result{Code: lease.InvalidRequest, InvalidParam: "limit"}, LockNames: []string{"a", "b"}}
+	p := &Problem{Result: &lease.Result{
+		Code:      lease.InvalidRequest,
+		Rejection: lease.Rejection{InvalidParam: "limit"},
+	}, LockNames: []string{"a", "b"}}
 	if got, want := rejectionMessage(p), "multi-lock requests are always exclusive; omit limit"; got != want {
 		t.Errorf("%q", got)
 	}

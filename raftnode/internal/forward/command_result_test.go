@@ -12,7 +12,9 @@ import (
 func TestCommandResult_ManyReleasedClaims_IsChargedUntilWritten(t *testing.T) {
 	c := &serverConn{Server: new(Server), writer: newFrameWriter(nil)}
 	c.Reads = budget.New("reads", 1<<20)
-	c.sendCommandResult(1, "a", &lease.Result{ReleasedClaims: []lease.Claim{{Name: strings.Repeat("x", lease.SmallResultBytes)}}}, nil)
+	c.sendCommandResult(1, "a", &lease.Result{
+		ReleaseResult: lease.ReleaseResult{ReleasedClaims: []lease.Claim{{Name: strings.Repeat("x", lease.SmallResultBytes)}}},
+	}, nil)
 	before := c.Reads.Used()
 	c.writer.appendResultsLocked(nil)
 	if after := c.Reads.Used(); before < lease.SmallResultBytes || after != 0 {
