@@ -29,7 +29,7 @@ type passOverCount struct {
 }
 
 // electStandby grants a vacant leadership to a standby. head is the first one in the queue.
-func (s *admissionController) electStandby(head claim) {
+func (s *grantController) electStandby(head claim) {
 	winner := head
 	switch oldest := s.longestWaitingStandby(head.key()); {
 	case oldest.id == head.id || head.transfer == TransferPending: // the choice of an administrator is not counted

@@ -1,8 +1,8 @@
 package lease
 
-// admissionController is the layer that decides which leases hold a resource and which wait for it. It grants
+// grantController is the layer that decides which leases hold a resource and which wait for it. It grants
 // resources, terminates leases and grants, and emits events.
-type admissionController struct {
+type grantController struct {
 	stateWriter
 	events             []Event       // emitted by the current Apply
 	eventsCapacity     int           // number of events to preallocate, based on the previous entry
@@ -28,10 +28,10 @@ func (res *resource) hasCapacity(limit uint32) bool {
 	return holders <= effectiveHolderLimit(limit) && holders <= effectiveHolderLimit(res.minHolderLimit)
 }
 
-// grantToWaiters goes through resourcesToRecheck and grants each resource to as many waiters as it admits, in queue
+// grantToWaiters goes through resourcesToRecheck and grants each resource to as many waiters as its limit allows, in queue
 // order. A waiter that cannot be granted blocks those behind it. A waiter is dequeued instead if its round may not run;
 // see decideRound. An election may deviate from the order of its queue; see priority.go.
-func (s *admissionController) grantToWaiters() {
+func (s *grantController) grantToWaiters() {
 	for i := 0; i < len(s.resourcesToRecheck); i++ {
 		for cl := s.nextWaiter(s.resourcesToRecheck[i]); cl.id != 0; cl = s.nextWaiter(s.resourcesToRecheck[i]) {
 			if reason, _ := s.decideRound(cl.name, cl.round, cl.owner); reason != NotEnded {
@@ -54,7 +54,7 @@ func (s *admissionController) grantToWaiters() {
 }
 
 // canGrant reports whether each claim is first in its queue and its resource has capacity for another holder.
-func (s *admissionController) canGrant(claims []claim) bool {
+func (s *grantController) canGrant(claims []claim) bool {
 	for i := range claims {
 		k := claims[i].key()
 		res := s.resource(k)
@@ -68,7 +68,7 @@ func (s *admissionController) canGrant(claims []claim) bool {
 // grant turns new or waiting claims into holders, which share one new fencing token. Granting does not extend the
 // lease. If the waiter's sidecar has crashed, the grant therefore expires soon, instead of blocking the resource for a
 // full TTL. grantToLockWaiter extends the lease if the sidecar was active a moment ago.
-func (s *admissionController) grant(claims []claim) {
+func (s *grantController) grant(claims []claim) {
 	s.lastToken++
 	for i := range claims {
 		cl := &claims[i]
@@ -91,7 +91,7 @@ func (s *admissionController) grant(claims []claim) {
 }
 
 // enqueue adds claims to their queues.
-func (s *admissionController) enqueue(claims []claim) {
+func (s *grantController) enqueue(claims []claim) {
 	for i := range claims {
 		cl := &claims[i]
 		s.claims.Set(cl.id, *cl)
@@ -105,7 +105,7 @@ func (s *admissionController) enqueue(claims []claim) {
 }
 
 // dequeue removes a waiting claim.
-func (s *admissionController) dequeue(cl claim, reason EndReason) {
+func (s *grantController) dequeue(cl claim, reason EndReason) {
 	k := cl.key()
 	res := s.resource(k)
 	first := s.waiters.first(k) == cl.id
@@ -122,7 +122,7 @@ func (s *admissionController) dequeue(cl claim, reason EndReason) {
 }
 
 // expireClaim removes a claim whose own deadline has passed.
-func (s *admissionController) expireClaim(id uint64) {
+func (s *grantController) expireClaim(id uint64) {
 	cl, _ := s.claims.Get(id)
 	if cl.endReason != NotEnded {
 		s.freeRevokedClaim(id)
@@ -133,7 +133,7 @@ func (s *admissionController) expireClaim(id uint64) {
 }
 
 // freeRevokedClaim removes a revoked claim.
-func (s *admissionController) freeRevokedClaim(id uint64) {
+func (s *grantController) freeRevokedClaim(id uint64) {
 	cl, _ := s.claims.Get(id)
 	k := cl.key()
 	res := s.resource(k)
@@ -147,7 +147,7 @@ func (s *admissionController) freeRevokedClaim(id uint64) {
 
 // storeAndScheduleRecheck stores a resource after a change that may unblock its first waiter. If the resource has
 // waiters, it is added to resourcesToRecheck, which grantToWaiters processes next.
-func (s *admissionController) storeAndScheduleRecheck(k resourceKey, res resource) {
+func (s *grantController) storeAndScheduleRecheck(k resourceKey, res resource) {
 	s.storeResource(k, res)
 	if res.waiterCount > 0 {
 		s.resourcesToRecheck = append(s.resourcesToRecheck, k)
@@ -155,7 +155,7 @@ func (s *admissionController) storeAndScheduleRecheck(k resourceKey, res resourc
 }
 
 // emitEvent adds an event to the event stream. Use appendHistory to also add it to the resource's history.
-func (s *admissionController) emitEvent(eventType EventType, cl *claim) *Event {
+func (s *grantController) emitEvent(eventType EventType, cl *claim) *Event {
 	s.events = append(s.events, Event{
 		Type:       eventType,
 		Kind:       cl.kind,
@@ -189,7 +189,7 @@ type endDetails struct {
 // endLease terminates a lease and all its claims, and records the reason in a tombstone. After a forced release, the
 // resources that the lease holds stay blocked until its deadline, because the holder may not know yet that it has lost
 // them.
-func (s *admissionController) endLease(r leaseRecord, reason EndReason, details endDetails) {
+func (s *grantController) endLease(r leaseRecord, reason EndReason, details endDetails) {
 	var last claim
 	for id := range r.claims.all() {
 		cl, _ := s.claims.Get(id)
@@ -205,7 +205,7 @@ func (s *admissionController) endLease(r leaseRecord, reason EndReason, details 
 
 // endGrant terminates the grant of one claim and normally removes the claim. After a forced release or a transfer, the
 // claim instead remains as a revoked claim until its deadline, because the holder may still be working.
-func (s *admissionController) endGrant(r *leaseRecord, cl claim, reason EndReason, details endDetails) {
+func (s *grantController) endGrant(r *leaseRecord, cl claim, reason EndReason, details endDetails) {
 	s.recordRoundOutcome(&cl, nil)
 	k := cl.key()
 	cl.endReason = reason
@@ -235,7 +235,7 @@ func (s *admissionController) endGrant(r *leaseRecord, cl claim, reason EndReaso
 }
 
 // endClaimOrLease terminates a claim. If the lease is implicit, it terminates the whole lease.
-func (s *admissionController) endClaimOrLease(r leaseRecord, cl claim, reason EndReason, details endDetails) {
+func (s *grantController) endClaimOrLease(r leaseRecord, cl claim, reason EndReason, details endDetails) {
 	if r.id.IsExplicit() {
 		s.endClaim(&r, cl, reason, details)
 	} else {
@@ -249,7 +249,7 @@ func (s *admissionController) endClaimOrLease(r leaseRecord, cl claim, reason En
 //
 // An explicit lease keeps its record until its deadline. Its client may use the ID until then, and must not create the
 // lease again.
-func (s *admissionController) revokeGrant(r leaseRecord, cl claim, reason EndReason, message string) {
+func (s *grantController) revokeGrant(r leaseRecord, cl claim, reason EndReason, message string) {
 	ownMessage := message
 	if reason == ReasonTransferred {
 		ownMessage = ""
@@ -268,7 +268,7 @@ func (s *admissionController) revokeGrant(r leaseRecord, cl claim, reason EndRea
 }
 
 // endClaim removes one claim from a lease without ending the lease.
-func (s *admissionController) endClaim(r *leaseRecord, cl claim, reason EndReason, details endDetails) {
+func (s *grantController) endClaim(r *leaseRecord, cl claim, reason EndReason, details endDetails) {
 	r.claims = r.claims.without(cl.id)
 	s.advanceClaimsIndex(r)
 	if cl.state() == ClaimWaiting {
@@ -282,7 +282,7 @@ func (s *admissionController) endClaim(r *leaseRecord, cl claim, reason EndReaso
 }
 
 // setCandidateValue changes the value of a candidate.
-func (s *admissionController) setCandidateValue(cl *claim, value string) {
+func (s *grantController) setCandidateValue(cl *claim, value string) {
 	s.addStateBytes(cl.apiKeyName, len(value)-len(cl.ClaimValue))
 	cl.ClaimValue = value
 	s.claims.Set(cl.id, *cl)

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// This test checks property P1 on small cases: one admission rule covers locks, shared locks and semaphores.
-func TestAdmission_MixedLimits_EnforcesSmallestLimit(t *testing.T) {
+// This test checks property P1 on small cases: one grant rule covers locks, shared locks and semaphores.
+func TestGrant_MixedLimits_EnforcesSmallestLimit(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		held  []uint32 // limits of the current holders; 0 is shared
@@ -48,7 +48,7 @@ func TestAdmission_MixedLimits_EnforcesSmallestLimit(t *testing.T) {
 	}
 }
 
-func TestAdmission_StrictestHolderReleases_LiftsLimit(t *testing.T) {
+func TestGrant_StrictestHolderReleases_LiftsLimit(t *testing.T) {
 	r := newFixture(t)
 	r.wantHeld(r.do(acquire("db", "a", limit(2))))
 	r.wantHeld(r.do(acquire("db", "b", limit(5))))
@@ -58,7 +58,7 @@ func TestAdmission_StrictestHolderReleases_LiftsLimit(t *testing.T) {
 	r.wantHolders("db", "b", "c", "d")
 }
 
-func TestAdmission_QueuedWriter_BlocksLaterReaders(t *testing.T) {
+func TestGrant_QueuedWriter_BlocksLaterReaders(t *testing.T) {
 	r := newFixture(t)
 	r.wantHeld(r.do(acquire("doc", "r1", shared)))
 	r.wantQueued(r.do(acquire("doc", "w", wait)), 1)
@@ -70,7 +70,7 @@ func TestAdmission_QueuedWriter_BlocksLaterReaders(t *testing.T) {
 	r.wantHolders("doc", "r2")
 }
 
-func TestAdmission_QueuedWriterWithdraws_GrantsReaders(t *testing.T) {
+func TestGrant_QueuedWriterWithdraws_GrantsReaders(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		end  func(*fixture)
@@ -93,7 +93,7 @@ func TestAdmission_QueuedWriterWithdraws_GrantsReaders(t *testing.T) {
 }
 
 // This test checks property P6.
-func TestAdmission_Waiters_GrantedInFIFOOrder(t *testing.T) {
+func TestGrant_Waiters_GrantedInFIFOOrder(t *testing.T) {
 	r := newFixture(t)
 	r.do(acquire("db", "a"))
 	for i, name := range []string{"b", "c", "d"} {
@@ -109,7 +109,7 @@ func TestAdmission_Waiters_GrantedInFIFOOrder(t *testing.T) {
 }
 
 // A new request in the same entry as a release must not overtake the waiters.
-func TestAdmission_ReleaseAndAcquireInOneEntry_KeepsFIFO(t *testing.T) {
+func TestGrant_ReleaseAndAcquireInOneEntry_KeepsFIFO(t *testing.T) {
 	r := newFixture(t)
 	r.do(acquire("db", "a"))
 	r.do(acquire("db", "b", wait))
@@ -119,13 +119,13 @@ func TestAdmission_ReleaseAndAcquireInOneEntry_KeepsFIFO(t *testing.T) {
 	r.wantHolders("db", "b")
 }
 
-func TestAdmission_LocksAndElections_HaveSeparateNamespaces(t *testing.T) {
+func TestGrant_LocksAndElections_HaveSeparateNamespaces(t *testing.T) {
 	r := newFixture(t)
 	r.wantHeld(r.do(acquire("x", "a")))
 	r.wantHeld(r.do(campaign("x", "b")))
 }
 
-func TestAdmission_SharedLock_EnforcesMaxHolders(t *testing.T) {
+func TestGrant_SharedLock_EnforcesMaxHolders(t *testing.T) {
 	s := New()
 	settings := DefaultSettings()
 	s.Apply(1, 1, Entry{Term: 1, Commands: []Command{&Configure{Settings: &settings}, &OpenSession{}}})
