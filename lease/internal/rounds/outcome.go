@@ -1,9 +1,9 @@
 package rounds
 
 import (
-	"crypto/sha256"
-	"encoding/binary"
 	"slices"
+
+	"github.com/sidelock/sidelock/lease/internal/wire"
 )
 
 // The layout of an [Outcome] in a uint64, from the most significant bit: the hash of the name, the hash of the job
@@ -23,7 +23,7 @@ type Outcome struct {
 
 // HashName returns the [Outcome.NameHash] of a round.
 func HashName(name string) uint64 {
-	return shortHash(name) & nameHashMask
+	return wire.ShortHash(name) & nameHashMask
 }
 
 // HashJob returns the [Outcome.JobHash] of a job.
@@ -31,7 +31,7 @@ func HashJob(job string) uint32 {
 	if job == "" {
 		return 0
 	}
-	return uint32(1 + shortHash(job)%maxJobHash)
+	return uint32(1 + wire.ShortHash(job)%maxJobHash)
 }
 
 func (r *Round) outcome() Outcome {
@@ -59,10 +59,4 @@ func (o Outcome) IsValid() bool {
 
 func indexOfRound(list []Outcome, nameHash uint64) int {
 	return slices.IndexFunc(list, func(r Outcome) bool { return r.NameHash == nameHash })
-}
-
-// shortHash is taken from SHA-256, so that a client cannot choose a name that collides with another.
-func shortHash(s string) uint64 {
-	sum := sha256.Sum256([]byte(s))
-	return binary.BigEndian.Uint64(sum[:])
 }
