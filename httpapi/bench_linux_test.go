@@ -16,7 +16,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/sidelock/sidelock/httpapi"
-	"github.com/sidelock/sidelock/httpapi/limits"
+	"github.com/sidelock/sidelock/httpapi/clientconn"
 	"github.com/sidelock/sidelock/metrics"
 )
 
@@ -26,7 +26,7 @@ import (
 func BenchmarkCycle(b *testing.B) {
 	meters := metrics.New(prometheus.NewRegistry(), nil, nil)
 	api := httpapi.New(httpapi.Config{Node: &benchNode{newFakeNode()}, Recorder: meters}).Handler()
-	limit := limits.NewConnLimiter(100, slog.New(slog.DiscardHandler))
+	limit := clientconn.NewConnLimiter(100, slog.New(slog.DiscardHandler))
 	b.Run("sidelock", func(b *testing.B) {
 		l := listenTCP(b)
 		startServer(b, httpapi.NewServer(api, nil, limit), l)

@@ -19,7 +19,6 @@ import (
 
 	"github.com/sidelock/sidelock/httpapi"
 	"github.com/sidelock/sidelock/httpapi/clientconn"
-	"github.com/sidelock/sidelock/httpapi/limits"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/locks"
 	"github.com/sidelock/sidelock/test/support/apitest"
@@ -36,7 +35,7 @@ func TestConnectionLimit_IdleConnections_AreEvicted(t *testing.T) {
 			<-ctx.Done()
 			return locks.TimedResult{}, ctx.Err()
 		}
-		limit := limits.NewConnLimiter(most, slog.New(slog.DiscardHandler))
+		limit := clientconn.NewConnLimiter(most, slog.New(slog.DiscardHandler))
 		dial := serveHandler(t, newAPI(httpapi.Config{Node: node}).Handler(), limit)
 		var busy, idle []net.Conn
 		for range most {
@@ -125,7 +124,7 @@ func TestConnectionLimit_PartialRequests_AreEvicted(t *testing.T) {
 
 func testPartialRequestsEvicted(t *testing.T, half string) {
 	const most = 3
-	limit := limits.NewConnLimiter(most, slog.New(slog.DiscardHandler))
+	limit := clientconn.NewConnLimiter(most, slog.New(slog.DiscardHandler))
 	dial := serveHandler(t, newAPI(httpapi.Config{Node: newFakeNode()}).Handler(), limit)
 	var halves []net.Conn
 	for range most {
@@ -233,7 +232,7 @@ func TestConnectionLimit_ConnectBurst_EachGetsGracePeriod(t *testing.T) {
 			t.Fatal(err)
 		}
 		s := httpapi.NewServer(httpapi.New(httpapi.Config{Node: newFakeNode()}).UnixSocketHandler(), nil,
-			limits.NewConnLimiter(most, slog.New(slog.DiscardHandler)))
+			clientconn.NewConnLimiter(most, slog.New(slog.DiscardHandler)))
 		go func() { _ = s.Serve(clientconn.NewCloseTrackingListener(l)) }()
 		defer s.Close()
 		var clients []net.Conn
@@ -263,7 +262,7 @@ func TestConnectionLimit_SeveralListeners_EvictConcurrently(t *testing.T) {
 		defer network.Close()
 		busy := make(chan struct{})
 		s := httpapi.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { <-busy }), nil,
-			limits.NewConnLimiter(1, slog.New(slog.DiscardHandler)))
+			clientconn.NewConnLimiter(1, slog.New(slog.DiscardHandler)))
 		defer s.Close()
 		defer close(busy)
 		const listeners = 8
@@ -307,7 +306,7 @@ func (pipeListener) Addr() net.Addr { return &net.UnixAddr{Name: "pipe"} }
 func TestConnectionLimit_ResponseNotRead_IsEvicted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := httpapi.NewServer(httpapi.New(httpapi.Config{Node: newFakeNode()}).UnixSocketHandler(), nil,
-			limits.NewConnLimiter(1, slog.New(slog.DiscardHandler)))
+			clientconn.NewConnLimiter(1, slog.New(slog.DiscardHandler)))
 		l := make(pipeListener)
 		go func() { _ = s.Serve(l) }()
 		defer s.Close()
@@ -343,7 +342,7 @@ func TestConnectionLimit_ResponseNotRead_IsEvicted(t *testing.T) {
 func TestConnectionLimit_Unauthenticated_EvictedFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		api := httpapi.New(httpapi.Config{Node: newFakeNode(), Keys: newKeyring(t, apitest.AuthFile)})
-		s := httpapi.NewServer(api.UnixSocketHandler(), nil, limits.NewConnLimiter(3, slog.New(slog.DiscardHandler)))
+		s := httpapi.NewServer(api.UnixSocketHandler(), nil, clientconn.NewConnLimiter(3, slog.New(slog.DiscardHandler)))
 		l := make(pipeListener)
 		go func() { _ = s.Serve(l) }()
 		defer s.Close()

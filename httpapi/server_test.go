@@ -8,7 +8,6 @@ import (
 
 	"github.com/sidelock/sidelock/httpapi"
 	"github.com/sidelock/sidelock/httpapi/clientconn"
-	"github.com/sidelock/sidelock/httpapi/limits"
 	"github.com/sidelock/sidelock/test/support/simnet"
 	"github.com/sidelock/sidelock/test/support/testenv"
 )
@@ -32,7 +31,7 @@ func serve(t *testing.T, c httpapi.Config) dialer {
 }
 
 // serveHandler is like serve, for any handler. The connection limiter may be nil.
-func serveHandler(t *testing.T, h http.Handler, limit *limits.ConnLimiter) dialer {
+func serveHandler(t *testing.T, h http.Handler, limit *clientconn.ConnLimiter) dialer {
 	t.Helper()
 	l, dial := listenInMemory(t)
 	startServer(t, httpapi.NewServer(h, nil, limit), l)

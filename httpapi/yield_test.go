@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/sidelock/sidelock/httpapi/limits"
+	"github.com/sidelock/sidelock/httpapi/clientconn"
 	"github.com/sidelock/sidelock/internal/budget"
 )
 
@@ -67,7 +67,7 @@ func TestRequest_YieldsOnlyAbove128Connections(t *testing.T) {
 	for conns, wantWait := range map[int]bool{128: false, 129: true} {
 		synctest.Test(t, func(t *testing.T) {
 			s := newSharedSidecar(t, newFakeNode(), 0)
-			dial := serveHandler(t, s.handler, limits.NewConnLimiter(1000, slog.New(slog.DiscardHandler)))
+			dial := serveHandler(t, s.handler, clientconn.NewConnLimiter(1000, slog.New(slog.DiscardHandler)))
 			for range conns - 1 {
 				dial()
 				synctest.Wait()

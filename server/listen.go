@@ -18,7 +18,6 @@ import (
 	"github.com/sidelock/sidelock/httpapi"
 	"github.com/sidelock/sidelock/httpapi/clientconn"
 	"github.com/sidelock/sidelock/httpapi/keys"
-	"github.com/sidelock/sidelock/httpapi/limits"
 	"github.com/sidelock/sidelock/internal/alarm"
 	"github.com/sidelock/sidelock/internal/peer"
 	"github.com/sidelock/sidelock/server/config"
@@ -52,7 +51,7 @@ type httpFrontend struct {
 // The clients limiter caps the connections to the API, and budget has the other limits on connections. After an
 // error, the caller must shut down the servers that have already started.
 func (f *httpFrontend) listenAndServe(
-	events net.Listener, clients *limits.ConnLimiter, budget fdlimit.Budget,
+	events net.Listener, clients *clientconn.ConnLimiter, budget fdlimit.Budget,
 ) (url string, err error) {
 	addresses, err := f.listenAPI(budget)
 	if err != nil {
@@ -81,13 +80,13 @@ func (f *httpFrontend) listenAndServe(
 			return "", err
 		}
 		f.log.Info("serving probes and metrics", "addr", l.Addr().String())
-		f.serve(f.api.OpsHandler(), limits.NewConnLimiter(budget.OpsConns, f.log), l)
+		f.serve(f.api.OpsHandler(), clientconn.NewConnLimiter(budget.OpsConns, f.log), l)
 	}
 	return displayURL(addresses[0].Addr(), f.cert != nil), nil
 }
 
 // serve serves h on the listeners in the background. Any error other than a shutdown stops the node.
-func (f *httpFrontend) serve(h http.Handler, limit *limits.ConnLimiter, listeners ...net.Listener) {
+func (f *httpFrontend) serve(h http.Handler, limit *clientconn.ConnLimiter, listeners ...net.Listener) {
 	s := httpapi.NewServer(h, f.log, limit)
 	f.servers = append(f.servers, s)
 	for _, l := range listeners {

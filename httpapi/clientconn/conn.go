@@ -16,9 +16,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/api/socketid"
-	"github.com/sidelock/sidelock/httpapi/limits"
 	"github.com/sidelock/sidelock/internal/budget"
-	"github.com/sidelock/sidelock/internal/poll"
 )
 
 const (
@@ -76,10 +74,10 @@ func NewCloseTrackingListener(l net.Listener) net.Listener {
 	return tracking
 }
 
-// WithFairQueueing puts a [limits.FairListener] beneath l, which must come from Listen or NewCloseTrackingListener.
+// WithFairQueueing puts a [FairListener] beneath l, which must come from Listen or NewCloseTrackingListener.
 func WithFairQueueing(l net.Listener, limit int, onReject func(source netip.Addr)) net.Listener {
 	tracking := l.(closeTrackingListener)
-	tracking.Listener = limits.NewFairListener(tracking.Listener, limit, onReject)
+	tracking.Listener = NewFairListener(tracking.Listener, limit, onReject)
 	return tracking
 }
 
@@ -104,7 +102,7 @@ func (l closeTrackingListener) Accept() (net.Conn, error) {
 	}
 	// Let earlier handshakes go first. A flood then waits in the accept queue, instead of evicting connections before
 	// their handshakes can finish.
-	source := limits.SourceOf(socket)
+	source := sourceOf(socket)
 	l.handshakeTurns.Await(context.Background(), budget.CallerAt(source), 1).Release()
 	conn := &TLSConn{
 		socket:          c,
@@ -288,7 +286,7 @@ func CancelOnDisconnect(r *http.Request) *http.Request {
 	if c == nil {
 		return r
 	}
-	ctx, _ := poll.CancelWhen(parent, disconnectPollInterval, func() bool { // net/http cancels the parent
+	ctx, _ := cancelWhen(parent, disconnectPollInterval, func() bool { // net/http cancels the parent
 		return HasHungUp(parent) || socketUnreadBytes(c.Conn) > maxUnreadBytesWhileBlocking
 	})
 	return r.WithContext(ctx)

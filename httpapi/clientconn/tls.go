@@ -18,7 +18,6 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/httpapi/keys"
-	"github.com/sidelock/sidelock/httpapi/limits"
 	"github.com/sidelock/sidelock/internal/budget"
 )
 
@@ -168,7 +167,7 @@ const maxYieldingHandshakes = 3
 // awaitHandshakeTurn shares the CPU time for handshakes by source address. Without it, thousands of public-key operations
 // would precede heartbeats and renewals in the run queue, and TestCrowd_ReconnectWithTLS_OtherKeyKeepsHolds fails.
 func (l closeTrackingListener) awaitHandshakeTurn(source netip.Addr) {
-	if fair, ok := l.Listener.(*limits.FairListener); ok {
+	if fair, ok := l.Listener.(*FairListener); ok {
 		resume := fair.Pause(source) // or Accept would wait behind this source, and delay the others
 		defer resume()
 	}

@@ -7,7 +7,6 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/sidelock/sidelock/httpapi/limits"
 	"github.com/sidelock/sidelock/internal/budget"
 )
 
@@ -94,18 +93,18 @@ func TestAccept_OneHostsHandshakesAreWaiting_AnotherHostOvertakes(t *testing.T) 
 		l := new(Certificate).WrapListener(fair, nil, nil).(closeTrackingListener)
 		defer l.Close()
 		wantNext := func(want connFrom) {
-			if conn, err := l.Accept(); err != nil || limits.SourceOf(conn) != limits.SourceOf(want) {
+			if conn, err := l.Accept(); err != nil || sourceOf(conn) != sourceOf(want) {
 				t.Fatalf("Accept() = %v, %v; want the connection from host %d", conn, err, want.host)
 			}
 		}
-		turns := l.handshakeTurns.TryReserve(budget.CallerAt(limits.SourceOf(busy)), 2)
-		go l.awaitHandshakeTurn(limits.SourceOf(busy))
+		turns := l.handshakeTurns.TryReserve(budget.CallerAt(sourceOf(busy)), 2)
+		go l.awaitHandshakeTurn(sourceOf(busy))
 		arrivals <- busy
 		arrivals <- other
 		synctest.Wait()
 
 		wantNext(other)
-		l.awaitHandshakeTurn(limits.SourceOf(other))
+		l.awaitHandshakeTurn(sourceOf(other))
 		turns.Release()
 		wantNext(busy)
 	})

@@ -1,4 +1,4 @@
-package limits
+package clientconn
 
 import (
 	"net"
@@ -56,7 +56,7 @@ func (f *FairListener) acceptLoop() {
 				return
 			}
 		} else if dropped := f.enqueue(conn); dropped != nil {
-			f.onDrop(SourceOf(dropped))
+			f.onDrop(sourceOf(dropped))
 			dropped.Close()
 		}
 	}
@@ -78,7 +78,7 @@ func (f *FairListener) deliverError(err error) (closed bool) {
 func (f *FairListener) enqueue(conn net.Conn) (dropped net.Conn) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	source := SourceOf(conn)
+	source := sourceOf(conn)
 	for f.isFilledByLocalhostLocked(source) && !f.closed {
 		f.changed.Wait()
 	}
@@ -180,8 +180,8 @@ func (f *FairListener) Close() error {
 	return f.Listener.Close()
 }
 
-// SourceOf returns the remote address of a TCP connection, or the zero value for any other connection.
-func SourceOf(conn net.Conn) netip.Addr {
+// sourceOf returns the remote address of a TCP connection, or the zero value for any other connection.
+func sourceOf(conn net.Conn) netip.Addr {
 	addr, _ := conn.RemoteAddr().(*net.TCPAddr)
 	return addr.AddrPort().Addr().Unmap()
 }

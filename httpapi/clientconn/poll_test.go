@@ -1,4 +1,4 @@
-package poll
+package clientconn
 
 import (
 	"testing"
@@ -9,7 +9,7 @@ import (
 func TestCancelWhen_PollsUntilConditionHolds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		calls := 0
-		ctx, cancel := CancelWhen(t.Context(), time.Second, func() bool {
+		ctx, cancel := cancelWhen(t.Context(), time.Second, func() bool {
 			calls++
 			return calls == 3
 		})

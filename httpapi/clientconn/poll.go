@@ -1,5 +1,4 @@
-// Package poll cancels contexts on conditions that have to be polled.
-package poll
+package clientconn
 
 import (
 	"context"
@@ -7,9 +6,9 @@ import (
 	"time"
 )
 
-// CancelWhen returns a context that is canceled once cond returns true. It calls cond at the given interval until the
+// cancelWhen returns a context that is canceled once cond returns true. It calls cond at the given interval until the
 // context is done. No goroutine exists between the calls, which saves a stack for each of thousands of blocked requests.
-func CancelWhen(parent context.Context, interval time.Duration, cond func() bool) (context.Context, context.CancelFunc) {
+func cancelWhen(parent context.Context, interval time.Duration, cond func() bool) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(parent)
 	var mu sync.Mutex // the timer may fire before it is assigned
 	var timer *time.Timer

@@ -1,4 +1,4 @@
-package limits
+package clientconn
 
 import (
 	"container/list"
@@ -120,7 +120,7 @@ func (l *ConnLimiter) ConnState(conn net.Conn, state http.ConnState) {
 	defer l.mu.Unlock()
 	switch state {
 	case http.StateNew:
-		c := &trackedConn{conn: conn, source: SourceOf(conn)}
+		c := &trackedConn{conn: conn, source: sourceOf(conn)}
 		l.conns[conn] = c
 		l.unknown.add(c)
 		l.unknownFrom[c.source]++
