@@ -20,6 +20,8 @@ type endpoint struct {
 	parameters  []*node // those of the path, then those of the operation
 }
 
+func (e endpoint) link() string { return link(e.summary, anchorOf("op", e.id)) }
+
 var methods = []string{"get", "put", "post", "delete", "options", "head", "patch", "trace"}
 
 // groupByTag returns the sections and their endpoints in document order.
@@ -42,13 +44,14 @@ func groupByTag(root *node) (sections []*section) {
 				op.recordError("an operation must have exactly one of the top-level tags")
 				continue
 			}
+			parameters := slices.Concat(path.get("parameters").childNodes(), op.get("parameters").childNodes())
 			sections[i].endpoints = append(sections[i].endpoints, endpoint{
 				op:          op,
 				id:          op.require("operationId").text(),
 				summary:     markdownText(op.require("summary")),
 				requestLine: strings.ToUpper(op.key) + " " + path.key,
 				permission:  describePermission(op),
-				parameters:  slices.Concat(path.get("parameters").childNodes(), op.get("parameters").childNodes()),
+				parameters:  mapSlice(parameters, (*node).resolve),
 			})
 		}
 	}
@@ -76,18 +79,61 @@ func (p *page) writeEndpoint(e endpoint) {
 	p.codeBlock("text", e.requestLine)
 	p.paragraph(markdownText(e.op.get("description")))
 	p.block("- Required permission: " + e.permission + "\n- Operation ID: " + inlineCode(e.id))
-	if len(e.parameters) > 0 {
-		p.block("**Parameters**")
-		p.table([]string{"Name", "In", "Type", "Required", "Description"}, mapSlice(e.parameters, parameterRow))
-	}
+	p.writeParameters(e.parameters)
 	if content := e.op.get("requestBody", "content"); content != nil {
-		p.writeRequestBody(content)
+		p.writeRequestBody(e, content)
 	}
-	p.writeResponses(e.op.require("responses"))
+	p.writeResponses(e)
+}
+
+var parameterColumns = []string{"Name", "In", "Type", "Required", "Description"}
+
+// sharedParameters returns the parameters that several endpoints have, in the order of their first use.
+func sharedParameters(sections []*section) []*node {
+	var all []*node
+	uses := map[*node]int{}
+	for _, s := range sections {
+		for _, e := range s.endpoints {
+			for _, parameter := range e.parameters {
+				if uses[parameter]++; uses[parameter] == 1 {
+					all = append(all, parameter)
+				}
+			}
+		}
+	}
+	return slices.DeleteFunc(all, func(parameter *node) bool { return uses[parameter] == 1 })
+}
+
+// writeParameters writes links to the shared parameters of an endpoint, and a table of its own ones.
+func (p *page) writeParameters(parameters []*node) {
+	if len(parameters) == 0 {
+		return
+	}
+	var links []string
+	var rows [][]string
+	for _, parameter := range parameters {
+		if row := parameterRow(parameter); slices.Contains(p.sharedParameters, parameter) {
+			links = append(links, link(row[0], anchorOf("parameter", parameter.key))+" ("+row[1]+")")
+		} else {
+			rows = append(rows, row)
+		}
+	}
+	p.block("**Parameters**")
+	p.block(strings.Join(links, ", "))
+	p.table(parameterColumns, rows)
+}
+
+func (p *page) writeSharedParameters() {
+	p.block("## Shared parameters")
+	p.paragraph("Each endpoint lists those of these parameters that it accepts.")
+	p.table(parameterColumns, mapSlice(p.sharedParameters, func(parameter *node) []string {
+		row := parameterRow(parameter)
+		row[0] = anchorTag(anchorOf("parameter", parameter.key)) + row[0]
+		return row
+	}))
 }
 
 func parameterRow(parameter *node) []string {
-	parameter = parameter.resolve()
 	schema := parameter.require("schema")
 	return []string{
 		inlineCode(parameter.require("name").text()), parameter.require("in").text(), typeName(schema),
@@ -103,13 +149,13 @@ func yesNo(b bool) string {
 	return "No"
 }
 
-// writeRequestBody writes the media types, fields and examples of a request body. The fields are listed in the
-// endpoint's own section rather than linked, because most parameters are sent in the body.
-func (p *page) writeRequestBody(content *node) {
+// writeRequestBody writes the media types, fields and examples of a request body. The fields are listed with the first
+// endpoint that takes them rather than with their schema, because most parameters are sent in the body.
+func (p *page) writeRequestBody(e endpoint, content *node) {
 	p.block("**Request body**")
 	p.paragraph(describeContent(content) + ".")
 	for _, media := range content.childNodes() {
-		p.writeFields(media.get("schema").resolve())
+		p.writeFields(media.get("schema").resolve(), e.link())
 	}
 	p.writeExamples("Example request body", content)
 }
@@ -157,15 +203,15 @@ func (p *page) writeExamples(title string, content *node) {
 
 // writeResponses writes the responses of an endpoint. Responses that several endpoints share are all errors, and are
 // written as links to the section on errors.
-func (p *page) writeResponses(responses *node) {
+func (p *page) writeResponses(e endpoint) {
 	var rows [][]string
-	var common, headers []string
+	var notes, common, headers []string
 	var inline []*node
-	for _, response := range responses.childNodes() {
+	for _, response := range e.op.require("responses").childNodes() {
 		status := response.key
 		shared := response.resolve()
-		description := markdownText(shared.require("description"))
 		if shared == response {
+			description := markdownText(response.require("description"))
 			rows = append(rows, []string{status, description, describeContent(response.get("content"))})
 			headers = append(headers, p.linkHeaders(response)...)
 			inline = append(inline, response)
@@ -175,12 +221,12 @@ func (p *page) writeResponses(responses *node) {
 		if anchor := anchorOf("error", shared.key); shared.get("x-common-error").text() == "true" {
 			common = append(common, link(status, anchor))
 		} else {
-			rows = append(rows, []string{link(status, anchor), description, describeErrorBody(shared)})
+			codes := errorCodes(narrowedProblemProperties(shared))
+			notes = append(notes, "- Error "+link(status, anchor)+": "+codeList(codes))
 		}
 	}
 	p.block("**Responses**")
 	p.table([]string{"Status", "Description", "Body"}, rows)
-	var notes []string
 	if len(common) > 0 {
 		notes = append(notes, "- Common errors: "+strings.Join(common, ", "))
 	}
@@ -192,7 +238,7 @@ func (p *page) writeResponses(responses *node) {
 		for _, media := range response.get("content").childNodes() {
 			if schema := media.get("schema"); schema.get("properties") != nil { // an inline object
 				p.block("**Response body (" + response.key + ")**")
-				p.writeFields(schema)
+				p.writeFields(schema, e.link())
 			}
 		}
 		p.writeExamples("Example response ("+response.key+")", response.get("content"))

@@ -27,7 +27,7 @@ func (m *markdown) block(text string) {
 
 // heading adds a heading with an explicit anchor, because an endpoint, an error and a schema can have the same title.
 func (m *markdown) heading(level int, title, anchor string) {
-	m.block(fmt.Sprintf("<a id=%q></a>", anchor))
+	m.block(anchorTag(anchor))
 	m.block(strings.Repeat("#", level) + " " + title)
 }
 
@@ -84,6 +84,8 @@ func inlineCode(text string) string { return "`" + text + "`" }
 func codeList(values []string) string { return strings.Join(mapSlice(values, inlineCode), ", ") }
 
 func link(text, anchor string) string { return "[" + text + "](#" + anchor + ")" }
+
+func anchorTag(anchor string) string { return fmt.Sprintf("<a id=%q></a>", anchor) }
 
 func anchorOf(kind, name string) string {
 	return kind + "-" + strings.ReplaceAll(strings.ToLower(name), " ", "-")

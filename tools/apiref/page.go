@@ -13,6 +13,10 @@ type page struct {
 	// The response headers and error statuses are collected from the endpoints, and rendered after them.
 	headers  map[string]*node  // by header name
 	statuses map[string]string // by the name of a shared response
+
+	// What is shared is written once, and linked elsewhere.
+	sharedParameters []*node
+	fieldsWrittenAt  map[*node]string // by schema, a link to the section that lists its fields
 }
 
 // generate returns the reference page for an OpenAPI document. It fails if the page would omit any part of it.
@@ -21,8 +25,9 @@ func generate(source []byte) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	p := &page{root: s.root, headers: map[string]*node{}, statuses: map[string]string{}}
 	sections := groupByTag(s.root)
+	p := &page{root: s.root, headers: map[string]*node{}, statuses: map[string]string{},
+		sharedParameters: sharedParameters(sections), fieldsWrittenAt: map[*node]string{}}
 	p.writeIntroduction(sections)
 	p.writeIndex(sections)
 	for _, section := range sections {
@@ -32,6 +37,7 @@ func generate(source []byte) (string, error) {
 			p.writeEndpoint(e)
 		}
 	}
+	p.writeSharedParameters()
 	p.writeErrors()
 	p.writeHeaders()
 	p.writeSchemas()
@@ -62,8 +68,8 @@ func (p *page) writeIntroduction(sections []*section) {
 	for _, s := range sections {
 		contents = append(contents, "  - "+link(s.name, anchorOf("tag", s.name)))
 	}
-	contents = append(contents, "- "+link("Errors", "errors"), "- "+link("Response headers", "response-headers"),
-		"- "+link("Schemas", "schemas"))
+	contents = append(contents, "- "+link("Shared parameters", "shared-parameters"), "- "+link("Errors", "errors"),
+		"- "+link("Response headers", "response-headers"), "- "+link("Schemas", "schemas"))
 	p.block(strings.Join(contents, "\n"))
 
 	p.block("## Conventions")
@@ -96,7 +102,7 @@ func (p *page) writeCoreEndpoints(sections []*section) {
 		group := link(s.name, anchorOf("tag", s.name))
 		for _, e := range s.endpoints {
 			if e.op.get("x-core").text() == "true" {
-				rows = append(rows, []string{group, inlineCode(e.requestLine), link(e.summary, anchorOf("op", e.id))})
+				rows = append(rows, []string{group, inlineCode(e.requestLine), e.link()})
 				group = "" // only the first row of a group names it
 			}
 		}
@@ -111,7 +117,7 @@ func (p *page) writeIndex(sections []*section) {
 	for _, s := range sections {
 		p.block("**" + link(s.name, anchorOf("tag", s.name)) + "**")
 		p.table([]string{"Endpoint", "Operation", "Permission"}, mapSlice(s.endpoints, func(e endpoint) []string {
-			return []string{inlineCode(e.requestLine), link(e.summary, anchorOf("op", e.id)), e.permission}
+			return []string{inlineCode(e.requestLine), e.link(), e.permission}
 		}))
 	}
 }
