@@ -21,7 +21,7 @@ import (
 // that have no Go code are listed so that any code added to them is run too.
 var minGoBlocksByPage = map[string]int{
 	"guides/go-client.md":       12,
-	"guides/leader-election.md": 2,
+	"guides/leader-election.md": 1,
 	"guides/http-api.md":        0,
 	"guides/other-languages.md": 0,
 	"guides/recipes.md":         0,

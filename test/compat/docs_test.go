@@ -8,11 +8,11 @@ import (
 	"testing"
 )
 
-// TestDocs_Declarations_MatchCode checks that the Go declarations in docs/guides/existing-clients.md appear
+// TestDocs_Declarations_MatchCode checks that the Go declarations in docs/guides/migration.md appear
 // verbatim in this package.
 func TestDocs_Declarations_MatchCode(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../docs/guides/existing-clients.md")
+	page, err := os.ReadFile("../../docs/guides/migration.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -17,7 +17,6 @@ var docPages = []string{
 	"../../docs/operations/monitoring.md",
 	"../../docs/operations/quorum-loss.md",
 	"../../docs/operations/split-brain.md",
-	"../../docs/operations/upgrading.md",
 }
 
 var envVarRE = regexp.MustCompile(`SIDELOCK_[A-Z_]*[A-Z]`)

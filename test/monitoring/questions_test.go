@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -18,9 +17,7 @@ import (
 	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
-const guideFile = "../../docs/operations/monitoring.md"
-
-// The questions, in the order of both the guide's queries and the dashboard's first row.
+// The questions, in the order of the dashboard's first row.
 const (
 	whoLeads = iota
 	standbys
@@ -30,7 +27,6 @@ const (
 	waitTime
 	refusals
 	acquireLatency
-	questionCount
 )
 
 // lockMethod is a way to use a lock. Its command acquires and releases $LOCK through $API, and waits if $WAIT is set.
@@ -76,7 +72,7 @@ type application struct {
 	sidecar, rival *testcluster.Node
 }
 
-func TestQuestions_GuideAndDashboard_ReturnExpectedValues(t *testing.T) {
+func TestQuestions_Dashboard_ReturnsExpectedValues(t *testing.T) {
 	t.Parallel()
 	testenv.Require(t, "prometheus")
 	testenv.Require(t, "curl")
@@ -188,37 +184,25 @@ func (a application) checkElection() {
 	a.wantAnswer(leaderChanges, "mail", 2, 2)
 }
 
-// wantAnswer waits until both the guide's query and the panel for a question return a value from low to high for a name.
+// wantAnswer waits until the panel for a question returns a value from low to high for a name.
 func (a application) wantAnswer(question int, name string, low, high float64) {
 	a.t.Helper()
-	for _, query := range questionQueries(a.t, question, name) {
-		a.await(fmt.Sprintf(`%s >= %f <= %f`, query, low, high))
-	}
+	a.await(fmt.Sprintf(`%s >= %f <= %f`, questionQuery(a.t, question, name), low, high))
 }
 
-// wantMean waits until the answers to a question are within 0.1% of the mean of all that a histogram has recorded.
+// wantMean waits until the answer to a question is within 0.1% of the mean of all that a histogram has recorded.
 func (a application) wantMean(question int, name, histogram string) {
 	a.t.Helper()
 	mean := fmt.Sprintf(`sum(%[1]s_sum{name=%[2]q}) / sum(%[1]s_count{name=%[2]q})`, histogram, name)
-	for _, query := range questionQueries(a.t, question, name) {
-		a.await(fmt.Sprintf(`%s / (%s) > 0.999 < 1.001`, query, mean))
-	}
+	a.await(fmt.Sprintf(`%s / (%s) > 0.999 < 1.001`, questionQuery(a.t, question, name), mean))
 }
 
-// questionQueries returns the guide's and the dashboard's query for a question, each reduced to one value for a name.
-// The dashboard has its default time range.
-func questionQueries(t *testing.T, question int, name string) (queries []string) {
+// questionQuery returns the dashboard's query for a question, with the default time range, reduced to one value for a name.
+func questionQuery(t *testing.T, question int, name string) string {
 	t.Helper()
-	guide := regexp.MustCompile(`(?m)^# .*\?\n(.+(?:\n .+)*)`).FindAllStringSubmatch(readFile(t, guideFile), -1)
-	if len(guide) != questionCount {
-		t.Fatalf("%s has %d queries, want %d", guideFile, len(guide), questionCount)
-	}
 	board := readDashboard(t)
-	for _, query := range []string{guide[question][1], board.expandVariables(board.Panels[1+question].Targets[0].Expr)} {
-		queries = append(queries, fmt.Sprintf(`sum((%s) and on (name) label_replace(vector(1), "name", %q, "", ""))`,
-			strings.ReplaceAll(query, "nightly", name), name))
-	}
-	return queries
+	query := board.expandVariables(board.Panels[1+question].Targets[0].Expr)
+	return fmt.Sprintf(`sum((%s) and on (name) label_replace(vector(1), "name", %q, "", ""))`, query, name)
 }
 
 // TestQuestions_NightlyJob_AnsweredAllDay records one event of each kind at 02:00, and restarts the node at 12:00.
@@ -243,11 +227,10 @@ func TestQuestions_NightlyJob_AnsweredAllDay(t *testing.T) {
 		if histogram, ok := strings.CutSuffix(c.metric, "_sum"); ok {
 			fmt.Fprintf(&series, input, histogram+"_count", c.kind, c.name, 1.0)
 		}
-		for _, query := range questionQueries(t, c.question, c.name) {
-			for _, at := range []string{"2h30s", "9h30s", "25h30s"} { // between scrapes, so that increase() extrapolates
-				fmt.Fprintf(&checks, `{expr: %q, eval_time: %s, exp_samples: [{labels: "{}", value: %g}]},`,
-					"round("+query+", 1e-6)", at, c.want)
-			}
+		query := questionQuery(t, c.question, c.name)
+		for _, at := range []string{"2h30s", "9h30s", "25h30s"} { // between scrapes, so that increase() extrapolates
+			fmt.Fprintf(&checks, `{expr: %q, eval_time: %s, exp_samples: [{labels: "{}", value: %g}]},`,
+				"round("+query+", 1e-6)", at, c.want)
 		}
 	}
 	file := filepath.Join(t.TempDir(), "questions.yaml")

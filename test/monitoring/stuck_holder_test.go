@@ -14,6 +14,8 @@ import (
 	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
+const guideFile = "../../docs/operations/monitoring.md"
+
 // stuckHolderRules writes the guide's rules for a stuck holder to a file, and returns its path.
 func stuckHolderRules(t *testing.T) string {
 	t.Helper()

@@ -98,15 +98,14 @@ func TestExamples_EachFile_IsRun(t *testing.T) {
 var indent = regexp.MustCompile(`(?m)^[ \t]+`)
 
 // TestPages_Snippet_IsPartOfAnExample detects code in the documentation that no test runs. The API page's other
-// console blocks are run by test/chaos, its auth file is parsed by the tests of httpapi/keys, its Python client is run by
-// plain_client_test.go, and Go blocks are run by the tests of package client. The sh, crontab and haproxy blocks need a
-// production environment and are not run.
+// console blocks are run by test/chaos, its Python client is run by plain_client_test.go, and Go blocks are run by the
+// tests of package client. The sh, crontab and haproxy blocks need a production environment and are not run.
 func TestPages_Snippet_IsPartOfAnExample(t *testing.T) {
 	texts := slices.Collect(maps.Values(readExamples(t)))
 	for path, elsewhere := range map[string][]string{
 		recipesPage: {"```sh", "```crontab"}, electionPage: {"```go", "```haproxy", "```sh"}, languagesPage: nil,
 		tourPage: {devBlock, "```sh"}, fencingPage: nil, shardingPage: {"```sh"},
-		apiPage: {"```console", "```nginx", "```python", "```yaml", "```sh"},
+		apiPage: {"```console", "```nginx", "```python", "```sh"},
 	} {
 		for _, s := range readPage(t, path).snippets {
 			part := func(text string) bool {

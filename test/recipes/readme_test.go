@@ -3,8 +3,6 @@
 package recipes_test
 
 import (
-	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
@@ -29,21 +27,17 @@ func TestReadme_QuickStart_Works(t *testing.T) {
 	}
 }
 
-var commandInList = regexp.MustCompile("(?m)^   ```sh\n   (.*)$")
-
-// TestReadme_Election_CanBeTransferred follows the election guide's steps for the README's candidates, which do nothing
-// by themselves. Where a step is missing, the command must name the request to send.
-func TestReadme_Election_CanBeTransferred(t *testing.T) {
+// Candidates that were entered with curl do nothing by themselves. Where a step of the transfer is missing, the command
+// must name the request to send.
+func TestTransferLeader_CurlCandidates_PrintsMissingRequests(t *testing.T) {
 	t.Parallel()
-	blocks := readPage(t, "README.md").blocks
-	campaigns := blocks[slices.IndexFunc(blocks, func(b block) bool { return b.uses("/v1/elections/") })].steps
-	_, section, _ := strings.Cut(readText(t, electionPage), "### Transfer between candidates that use curl")
-	guide := commandInList.FindAllStringSubmatch(section, -1)
-	if len(guide) != 3 {
-		t.Fatalf("the guide has %d steps, want 3", len(guide))
-	}
-	awaitLeadership, transfer, resign := guide[0][1], guide[1][1], guide[2][1]
-
+	const (
+		election        = " localhost:5625/v1/elections/mail"
+		renew           = "curl -X PUT -d lease=$STANDBY_LEASE"
+		awaitLeadership = renew + " -d wait=5m" + election + " && " + renew + election
+		transfer        = "sidelock transfer-leader mail"
+		resign          = "curl -X DELETE -d lease=$LEADER_LEASE" + election
+	)
 	cluster, _ := startDev(t, readPage(t, tourPage))
 	term := openTerminal(t, cluster, testcluster.PathWithSidelock(t))
 	run := func(command string, want ...string) {
@@ -51,8 +45,8 @@ func TestReadme_Election_CanBeTransferred(t *testing.T) {
 		term.run(step{at: t.Name(), command: command, want: want})
 	}
 	term.anyStatus = true
-	run("LEADER_LEASE=$(" + campaigns[0].command + " -s | jq -r .lease)")
-	run("STANDBY_LEASE=$(" + campaigns[1].command + " -s | jq -r .lease)")
+	run("LEADER_LEASE=$(curl -s -d owner=web-0 -d ttl=1h localhost:5625/v1/elections/mail | jq -r .lease)")
+	run("STANDBY_LEASE=$(curl -s -d owner=web-1 -d ttl=1h localhost:5635/v1/elections/mail | jq -r .lease)")
 	run("curl -s localhost:5625/v1/elections/mail | jq '.standbys[0].waited_ms > 7500'", "true")
 	run(transfer+" 2>&1 | grep -o 'PUT.*wait=5m' | wc -l", "1")
 

@@ -24,6 +24,12 @@ func TestRecipesPage_OutputMatches(t *testing.T) {
 	runPage(t, readPage(t, recipesPage), 9)
 }
 
+// TestScripts_ContendedLocks_OutputMatches runs sessions with the scripts that the recipes page does not show.
+func TestScripts_ContendedLocks_OutputMatches(t *testing.T) {
+	t.Parallel()
+	runPage(t, readPage(t, "test/recipes/testdata/scripts.txt"), 4)
+}
+
 // TestFencingPage_HTTPService_RejectsStaleWrite runs the terminal blocks of the fencing page. The PostgreSQL example
 // is part of the recipes page.
 func TestFencingPage_HTTPService_RejectsStaleWrite(t *testing.T) {
@@ -34,14 +40,14 @@ func TestFencingPage_HTTPService_RejectsStaleWrite(t *testing.T) {
 // TestAPIPage_Streams_OutputMatches runs the API page's examples of streams and of the admin socket.
 func TestAPIPage_Streams_OutputMatches(t *testing.T) {
 	t.Parallel()
-	runPage(t, readPage(t, apiPage), 7)
+	runPage(t, readPage(t, apiPage), 6)
 }
 
 // TestElectionPage_OutputMatches runs the terminal blocks of the leader election guide. Each block uses its own
 // election.
 func TestElectionPage_OutputMatches(t *testing.T) {
 	t.Parallel()
-	runPage(t, readPage(t, electionPage), 5)
+	runPage(t, readPage(t, electionPage), 2)
 }
 
 func runPage(t *testing.T, p page, atLeast int) {

@@ -9,6 +9,6 @@
 //	cd test/ui && go test ./...
 //	cd test/ui && go test -run Pictures -pictures ../../docs/ui
 //
-// The second command regenerates the screenshots in docs/operations/web-ui.md. Install the Inter font first
+// The second command regenerates the screenshots in docs/operations/monitoring.md. Install the Inter font first
 // (Debian's package is called fonts-inter), so that they match the existing ones.
 package ui

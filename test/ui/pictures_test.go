@@ -24,7 +24,7 @@ import (
 	"github.com/sidelock/sidelock/test/support/testcluster"
 )
 
-var pictures = flag.String("pictures", "", "write the pictures of docs/operations/web-ui.md into this directory")
+var pictures = flag.String("pictures", "", "write the pictures of docs/operations/monitoring.md into this directory")
 
 // maxPictureBytes limits the size of a screenshot to keep the repository small.
 const maxPictureBytes = 150 << 10

@@ -14,13 +14,14 @@ import (
 
 const securityPage = "../../../docs/operations/security.md"
 
-// This test runs every script on the page in order and connects nodes using the resulting credentials.
+// This test runs the scripts for peer authentication in order and connects nodes using the resulting credentials.
 func TestSecurityDocs_Scripts_ProduceWorkingCredentials(t *testing.T) {
 	testenv.Require(t, "bash", "openssl")
 	page, err := os.ReadFile(securityPage)
 	must(t, err)
 	dir := t.TempDir()
-	parts := strings.Split(string(page), "```sh\n")
+	_, peerSections, _ := strings.Cut(string(page), "\n## Peer authentication\n")
+	parts := strings.Split(peerSections, "```sh\n")
 	if len(parts) != 4 {
 		t.Fatalf("the page has %d scripts, not 3", len(parts)-1)
 	}
