@@ -308,12 +308,14 @@ func (s *sidecar) sendPlain(st step) (response fields, cancel func()) {
 		}
 	}
 	path := fmt.Sprintf("/v1/%ss/%s%s?%s", st.kind, line["name"], endpoint.suffix, strings.Join(query, "&"))
-	response, resp := s.roundTrip(endpoint.method, path, nil)
+	// Closing the body would not disconnect immediately, because since Go 1.27 it first tries to drain the response.
+	ctx, cancel := context.WithCancel(s.clientCtx)
+	response, resp := s.roundTrip(ctx, endpoint.method, path, nil)
 	response["status"] = float64(resp.StatusCode)
 	if seconds := resp.Header.Get("Retry-After"); seconds != "" {
 		response["retry_after"] = json.Number(seconds)
 	}
-	return response, func() { _ = resp.Body.Close() }
+	return response, cancel
 }
 
 // sendPipelined is like sendPlain, but sends the step through a new pipeline, which stays open.
@@ -326,7 +328,7 @@ func (s *sidecar) sendPipelined(st step) (response fields, cancel func()) {
 	body, more := io.Pipe()
 	context.AfterFunc(s.clientCtx, func() { _ = more.CloseWithError(context.Canceled) })
 	go func() { _ = json.NewEncoder(more).Encode(line) }()
-	response, _ = s.roundTrip("POST", path, body)
+	response, _ = s.roundTrip(s.clientCtx, "POST", path, body)
 	if st.op == "hold" || st.op == "resume" {
 		go func() { // Keepalives accept an offered leadership, and keep the hold from being closed for silence.
 			for json.NewEncoder(more).Encode(fields{"id": 3, "op": "keepalive"}) == nil {
@@ -342,8 +344,8 @@ func (s *sidecar) sendPipelined(st step) (response fields, cancel func()) {
 }
 
 // roundTrip returns the first JSON object of a response. The rest of a stream stays unread until disconnectAll.
-func (s *sidecar) roundTrip(method, path string, body io.Reader) (first fields, resp *http.Response) {
-	req := must(http.NewRequestWithContext(s.clientCtx, method, "http://127.0.0.1:5625"+path, body))
+func (s *sidecar) roundTrip(ctx context.Context, method, path string, body io.Reader) (first fields, resp *http.Response) {
+	req := must(http.NewRequestWithContext(ctx, method, "http://127.0.0.1:5625"+path, body))
 	req.Header.Set("Authorization", "Bearer "+apitest.TeamReadWriteKey)
 	req.Header.Set("Sidelock-Socket", "direct")
 	resp = must(s.client.Do(req))
@@ -354,7 +356,7 @@ func (s *sidecar) roundTrip(method, path string, body io.Reader) (first fields, 
 }
 
 func (s *sidecar) checkLeader() (status int) {
-	_, resp := s.roundTrip("GET", "/health/leader/"+resourceName, nil)
+	_, resp := s.roundTrip(s.clientCtx, "GET", "/health/leader/"+resourceName, nil)
 	return resp.StatusCode
 }
 
