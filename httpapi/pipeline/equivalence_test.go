@@ -211,6 +211,7 @@ func observe(t *testing.T, c *equivalenceCase, pipelined bool) (o observation) {
 			o.leaderChecks = append(o.leaderChecks, fmt.Sprint(s.checkLeader(), campaigns))
 			time.Sleep(time.Second)
 		}
+		synctest.Wait()   // otherwise the response to a keepalive could fail, which hides who closed the connection
 		s.disconnectAll() // a hold stream is counted when it ends
 		synctest.Wait()
 		o.metrics = s.counts(c.ignored)
