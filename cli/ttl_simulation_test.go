@@ -155,7 +155,7 @@ func survivesOutage(
 	var returnsAt atomic.Pointer[time.Time]
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
 		if end := returnsAt.Load(); end != nil && time.Now().Before(*end) {
-			// Slow refusals spare the test thousands of attempts. Those of the last second come immediately.
+			// Dials fail slowly, which saves thousands of attempts, except during the last second of the outage.
 			time.Sleep(min(time.Second, time.Until(*end)-time.Second))
 			return nil, &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
 		}
