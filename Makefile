@@ -39,9 +39,13 @@ help: ## list the targets
 test: ## run the default test suite, which needs only Go
 	go test ./...
 
-# The prerequisites are independent, and `make -j3 e2e` overlaps them. test/hostile runs last and alone, because it
-# measures memory while it saturates the machine.
-e2e: e2e-cluster e2e-deploy e2e-rest ## run the end-to-end suite; .ci/install installs what it needs
+# The prerequisites are independent, and `make -j3 e2e` overlaps them. Two suites then run alone, also after the goals
+# race and reproduce:
+#   - test/docker, because the other tests can starve the Docker engine of CPU time until Compose and the health checks
+#     time out. Chromium in test/ui also aborts its requests when Docker adds a network interface.
+#   - test/hostile, because it measures memory while it saturates the machine.
+e2e: e2e-cluster e2e-deploy e2e-rest $(filter race reproduce,$(MAKECMDGOALS)) ## run the end-to-end suite; .ci/install installs what it needs
+	$(E2E_TEST) ./test/docker
 	$(E2E_TEST) ./test/hostile
 
 e2e-cluster:
@@ -50,9 +54,7 @@ e2e-cluster:
 	$(E2E_TEST) ./test/proxies
 	$(E2E_TEST) ./test/recipes
 
-# Chromium aborts its requests when Docker adds a network interface, so test/ui must not overlap with test/docker.
 e2e-deploy:
-	$(E2E_TEST) ./test/docker
 	for module in $(TEST_MODULES); do (cd $$module && $(E2E_TEST) ./...) || exit; done
 
 e2e-rest:
