@@ -153,17 +153,12 @@ func TestDocker_PrebuiltWithoutBinary_FailsToBuild(t *testing.T) {
 // container.
 func testSingleNode(t *testing.T) {
 	t.Parallel()
-	volume := mustRun(t, "docker", "volume", "create")
-	defer mustRun(t, "docker", "volume", "rm", volume)
+	volume := createVolume(t)
 	start := func() string {
 		id := mustRun(t, "docker", "run", "--detach", "--network", "none", "--read-only", "--cap-drop", "ALL", "--security-opt",
 			"no-new-privileges", "--volume", volume+":/data", "--env", "SIDELOCK_BOOTSTRAP_EXPECT=1", image)
-		testcluster.EventuallyWithSlowPoll(t, testenv.Timeout, "the container to be healthy", func() error {
-			if state := mustRun(t, "docker", "inspect", "--format", "{{.State.Health.Status}}", id); state != "healthy" {
-				return fmt.Errorf("it is %s", state)
-			}
-			return nil
-		})
+		t.Cleanup(func() { mustRun(t, "docker", "rm", "--force", id) })
+		awaitHealth(t, id, healthy)
 		return id
 	}
 	stop := func(id string) {
@@ -171,7 +166,6 @@ func testSingleNode(t *testing.T) {
 		if code := mustRun(t, "docker", "inspect", "--format", "{{.State.ExitCode}}", id); code != "0" {
 			t.Errorf("exit code = %s, want 0:\n%s", code, mustRun(t, "docker", "logs", id))
 		}
-		mustRun(t, "docker", "rm", id)
 	}
 	first := start()
 	mustRun(t, "docker", "exec", first, "/sidelock", "run", "nightly", "--", "/sidelock", "version")
