@@ -95,7 +95,7 @@ func testImage(t *testing.T) {
 		t.Errorf("unexpected output: %q", out)
 	}
 	created := mustRun(t, "docker", "create", image)
-	defer mustRun(t, "docker", "rm", created)
+	defer mustRun(t, "docker", "rm", "--volumes", created)
 	for _, name := range []string{"LICENSE", "THIRD_PARTY_NOTICES"} { // the licenses require shipping these with the binary
 		copied := filepath.Join(t.TempDir(), name)
 		mustRun(t, "docker", "cp", created+":/"+name, copied)
@@ -111,7 +111,7 @@ func testImage(t *testing.T) {
 func testPrebuiltImage(t *testing.T) {
 	dir := t.TempDir()
 	created := mustRun(t, "docker", "create", image)
-	defer mustRun(t, "docker", "rm", created)
+	defer mustRun(t, "docker", "rm", "--volumes", created)
 	for _, name := range []string{"sidelock", "LICENSE", "THIRD_PARTY_NOTICES"} {
 		mustRun(t, "docker", "cp", created+":/"+name, filepath.Join(dir, name))
 	}
