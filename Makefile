@@ -49,7 +49,7 @@ e2e: e2e-cluster e2e-deploy e2e-rest $(filter race reproduce,$(MAKECMDGOALS)) ##
 	$(E2E_TEST) ./test/hostile
 
 e2e-cluster:
-	$(E2E_TEST) ./test/chaos
+	$(E2E_TEST) ./test/e2e
 	$(E2E_TEST) ./test/conformance
 	$(E2E_TEST) ./test/proxies
 	$(E2E_TEST) ./test/recipes
@@ -60,7 +60,7 @@ e2e-deploy:
 e2e-rest:
 	$(E2E_TEST) -run '$(E2E_SELECTED)' -skip '$(RACE_E2E_TESTS)' $(E2E_PARTIAL)
 	$(E2E_TEST) $(filter-out $(E2E_PARTIAL) $(subst ...,%,$(RACE_E2E_PACKAGES)) \
-		$(addprefix ./test/,chaos conformance docker hostile proxies recipes),$(E2E_PACKAGES))
+		$(addprefix ./test/,conformance docker e2e hostile proxies recipes),$(E2E_PACKAGES))
 	$(E2E_TEST) -tags=nextrelease -run FixedHistory ./lease
 
 # The race detector slows tests down several times. In raftnode and wal, it runs only the randomized tests that

@@ -98,7 +98,7 @@ func TestExamples_EachFile_IsRun(t *testing.T) {
 var indent = regexp.MustCompile(`(?m)^[ \t]+`)
 
 // TestPages_Snippet_IsPartOfAnExample detects code in the documentation that no test runs. The API page's other
-// console blocks are run by test/chaos, its Python client is run by plain_client_test.go, and Go blocks are run by the
+// console blocks are run by test/e2e, its Python client is run by plain_client_test.go, and Go blocks are run by the
 // tests of package client. The sh, crontab and haproxy blocks need a production environment and are not run.
 func TestPages_Snippet_IsPartOfAnExample(t *testing.T) {
 	texts := slices.Collect(maps.Values(readExamples(t)))

@@ -1,6 +1,6 @@
 // Package faultmatrix checks that one faulty node does not affect the clients of the other nodes, and that its own
 // remote clients move to another node. It defines the table of faults and roles, the clients, and the requirements.
-// Package raftnode runs the table on a fake clock, and test/chaos runs it with real processes.
+// Package raftnode runs the table on a fake clock, and test/e2e runs it with real processes.
 package faultmatrix
 
 import "time"

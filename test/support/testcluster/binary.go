@@ -40,7 +40,7 @@ func Main(m *testing.M) int { return BuildAndRun(m.Run) }
 
 // BuildAndRun builds the program and then calls run. Use it instead of Main if the tests need additional setup.
 func BuildAndRun(run func() int) int {
-	dir, err := os.MkdirTemp("", "sidelock-chaos-")
+	dir, err := os.MkdirTemp("", "sidelock-e2e-")
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
