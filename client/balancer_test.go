@@ -3,8 +3,12 @@ package client
 import (
 	"context"
 	"errors"
+	"fmt"
+	"io"
 	"net"
+	"net/http"
 	"net/url"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -122,6 +126,55 @@ func TestTransport_Localhost_IsNotLookedUp(t *testing.T) {
 			if got := newTestBalancer(unreachable, "localhost").dialedAddress(t); got != want {
 				t.Errorf("with %s unreachable, localhost leads to %s, want %s", unreachable, got, want)
 			}
+		}
+	})
+}
+
+// newClientWithHungSidecar returns a client for a name with three addresses. The first one that it dials accepts
+// connections and never responds. The others report an election with a leader.
+func newClientWithHungSidecar(t *testing.T, fake *fakeSidecar) *Client {
+	t.Helper()
+	fake.Server.Handler = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		fmt.Fprint(w, `{"name":"a","leader":{"token":1}}`)
+	})
+	c, err := New("http://locks.example.com")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var hung atomic.Value
+	c.balancer.lookupHost = newTestBalancer("").lookupHost
+	c.balancer.dialAddr = func(ctx context.Context, network, addr string) (net.Conn, error) {
+		if hung.CompareAndSwap(nil, addr); hung.Load() != addr {
+			return fake.Dial(ctx, network, addr)
+		}
+		conn, peer := net.Pipe()
+		go func() { _, _ = io.Copy(io.Discard, peer) }()
+		return conn, nil
+	}
+	return c
+}
+
+func TestGetElection_FirstSidecarHangs_FailsOverWithinDefaultTimeout(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, fake *fakeSidecar) {
+		c := newClientWithHungSidecar(t, fake)
+		defer c.Close()
+		if _, err := c.GetElection(background, "a"); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestGetElection_DeadlineExceeded_NextReadFailsOver(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, fake *fakeSidecar) {
+		c := newClientWithHungSidecar(t, fake)
+		defer c.Close()
+		for _, want := range []error{context.DeadlineExceeded, nil} {
+			ctx, cancel := context.WithTimeout(background, 100*time.Millisecond)
+			if _, err := c.GetElection(ctx, "a"); !errors.Is(err, want) {
+				t.Errorf("got %v, want %v", err, want)
+			}
+			cancel()
 		}
 	})
 }

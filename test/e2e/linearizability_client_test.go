@@ -12,7 +12,6 @@ import (
 	"net/http"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -222,10 +221,10 @@ func (c *modelClient) parseResponse(name string, a testcluster.Response) lineari
 	return resp
 }
 
-// readersPerClient is the number of goroutines that share a Go client, so that identical reads can share a request.
+// readersPerClient is the number of goroutines that share a Go client.
 const readersPerClient = 2
 
-// holderReader reads a lock's holder from one sidecar with the Go client, often enough for it to use the read pipeline.
+// holderReader reads a lock's holder from one sidecar with the Go client.
 type holderReader struct {
 	t       *testing.T
 	firstID int // the goroutines have consecutive client IDs
@@ -234,36 +233,29 @@ type holderReader struct {
 	seed    uint64
 }
 
-// run replaces the client regularly, because a client avoids the pipeline for a minute if a fault keeps it from opening one.
 func (r *holderReader) run(ctx context.Context) {
-	transport := new(plainReadDetector)
-	defer transport.CloseIdleConnections()
-	for round := uint64(0); ctx.Err() == nil; round++ {
-		c, err := client.New("http://"+r.node.API, client.WithTransport(transport))
-		if err != nil {
-			r.t.Error(err)
-			return
-		}
-		end := time.Now().Add(nameRotationInterval)
-		var readers sync.WaitGroup
-		for id := r.firstID; id < r.firstID+readersPerClient; id++ {
-			rng := mathrand.New(mathrand.NewPCG(r.seed+round, uint64(id)))
-			readers.Go(func() {
-				for ctx.Err() == nil && time.Now().Before(end) {
-					r.read(ctx, c, id)
-					sleep(ctx, time.Duration(rng.IntN(32))*time.Millisecond)
-				}
-			})
-		}
-		readers.Wait()
-		c.Close()
+	c, err := client.New("http://" + r.node.API)
+	if err != nil {
+		r.t.Error(err)
+		return
 	}
+	defer c.Close()
+	var readers sync.WaitGroup
+	for id := r.firstID; id < r.firstID+readersPerClient; id++ {
+		rng := mathrand.New(mathrand.NewPCG(r.seed, uint64(id)))
+		readers.Go(func() {
+			for ctx.Err() == nil {
+				r.read(ctx, c, id)
+				sleep(ctx, time.Duration(rng.IntN(32))*time.Millisecond)
+			}
+		})
+	}
+	readers.Wait()
 }
 
 // read records one read unless it fails.
 func (r *holderReader) read(ctx context.Context, c *client.Client, id int) {
-	var plain atomic.Bool
-	ctx, cancel := context.WithTimeout(context.WithValue(ctx, plainReadKey{}, &plain), modelRequestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, modelRequestTimeout)
 	defer cancel()
 	name := r.log.currentName()
 	op := linearizability.Operation{Client: id, Request: linearizability.Request{Kind: linearizability.GetHolder}, Sent: r.log.elapsed()}
@@ -276,20 +268,5 @@ func (r *holderReader) read(ctx context.Context, c *client.Client, id int) {
 		state, op.Response.Token = "held", holders[0].Token
 	}
 	r.log.add(name, op)
-	if !plain.Load() {
-		r.log.count("get-holder/pipelined/" + state)
-	}
-}
-
-// plainReadKey is the context key of an *atomic.Bool that plainReadDetector sets.
-type plainReadKey struct{}
-
-// plainReadDetector is a transport that flags the calls which send a request of their own instead of using the pipeline.
-type plainReadDetector struct{ http.Transport }
-
-func (d *plainReadDetector) RoundTrip(req *http.Request) (*http.Response, error) {
-	if plain, ok := req.Context().Value(plainReadKey{}).(*atomic.Bool); ok {
-		plain.Store(true)
-	}
-	return d.Transport.RoundTrip(req)
+	r.log.count("get-holder/client/" + state)
 }

@@ -216,7 +216,7 @@ var minimumCounts = map[string]int{
 	"renew/ok": 5, "renew/lease_ended": 5,
 	"release/ok":       20,
 	"force-release/ok": 3, "force-release/stale_token": 3,
-	"get-holder/pipelined/held": 100, "get-holder/pipelined/free": 100,
+	"get-holder/client/held": 100, "get-holder/client/free": 100,
 	"get/ok": 100, "get/no_value": 20,
 	"put/ok": 50, "put/ok/token": 20, "put/ok/version": 10, "put/stale_token": 20, "put/version_mismatch": 20,
 	"delete/ok": 20, "delete/ok/token": 5, "delete/ok/version": 3, "delete/stale_token": 5, "delete/version_mismatch": 5,
