@@ -14,7 +14,6 @@
 //
 // The -work flag selects the workload:
 //   - acquire: acquire and release, with a new lease each time
-//   - pipeline: the same over one pipeline per node
 //   - lock: TryLock and Release, with one Go client per node
 //   - renew: renew leases that were created in advance
 //   - read: linearizable GET of held locks

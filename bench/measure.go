@@ -59,7 +59,7 @@ func measure(ctx context.Context, cl *cluster, o options, clients int) (result, 
 		return result{}, err
 	}
 	l := &loadRun{workload: workloads[o.workloadName]}
-	shared := make([]sharedConns, len(addrs))
+	shared := make([]sharedClient, len(addrs))
 	for i := range clients {
 		c, err := dial(addrs[i%len(addrs)])
 		if err != nil {
@@ -71,10 +71,10 @@ func measure(ctx context.Context, cl *cluster, o options, clients int) (result, 
 			defer c.httpClient.CloseIdleConnections()
 		}
 		l.clients = append(l.clients, &client{
-			conn:        c,
-			number:      i,
-			addr:        addrs[i%len(addrs)],
-			sharedConns: &shared[i%len(addrs)],
+			conn:         c,
+			number:       i,
+			addr:         addrs[i%len(addrs)],
+			sharedClient: &shared[i%len(addrs)],
 		})
 	}
 	if l.workload.prepare != nil {

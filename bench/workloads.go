@@ -17,14 +17,13 @@ import (
 // client is one of the simulated clients that generate load.
 type client struct {
 	*conn
-	number          int
-	addr            string
-	sharedConns     *sharedConns     // shared by all clients of the same node
-	pipelineRequest *pipelineRequest // sent over shared.pipeline
-	heldLockNames   []string         // locks that the client holds
-	leases          []string
-	next            int
-	electionPrefix  string
+	number         int
+	addr           string
+	sharedClient   *sharedClient // shared by all clients of the same node
+	heldLockNames  []string      // locks that the client holds
+	leases         []string
+	next           int
+	electionPrefix string
 }
 
 // workload defines the requests that each client sends.
@@ -39,7 +38,6 @@ var workloads = map[string]*workload{
 	"read":           {prepare: acquireAssignedLocks, step: read},
 	"handover":       {step: func(c *client) (time.Duration, error) { return acquireContended(c, false) }},
 	"renew-handover": {step: func(c *client) (time.Duration, error) { return acquireContended(c, true) }},
-	"pipeline":       {prepare: preparePipeline, step: acquireReleasePipelined},
 	"lock":           {prepare: prepareGoClient, step: tryLock},
 	"lock-handover":  {prepare: prepareGoClient, step: lockContended},
 	"leader":         {prepare: campaign, step: getOwnElection},
@@ -48,48 +46,28 @@ var workloads = map[string]*workload{
 
 var errOverloaded = errors.New("429 Too Many Requests")
 
-// sharedConns holds the connections that all clients of one node share.
-type sharedConns struct {
+// sharedClient holds the Go client that all clients of one node share.
+type sharedClient struct {
 	once     sync.Once
 	err      error
-	pipeline *pipelineConn
 	goClient *sidelock.Client
-}
-
-func preparePipeline(c *client, _ options, _ int) error {
-	c.pipelineRequest = &pipelineRequest{done: make(chan struct{}, 1)}
-	c.sharedConns.once.Do(func() { c.sharedConns.pipeline, c.sharedConns.err = openPipeline(c.addr) })
-	return c.sharedConns.err
-}
-
-// acquireReleasePipelined is like acquireRelease, but uses a pipeline.
-func acquireReleasePipelined(c *client) (time.Duration, error) {
-	name := fmt.Sprintf("own-%d", c.number)
-	start := time.Now()
-	if err := c.sharedConns.pipeline.do(c.pipelineRequest, http.StatusCreated,
-		`,"op":"acquire","name":"`, name, `","ttl":"30s"`); err != nil {
-		return 0, err
-	}
-	took := time.Since(start)
-	return took, c.sharedConns.pipeline.do(c.pipelineRequest, http.StatusOK,
-		`,"op":"release","name":"`, name, `","lease":"`, c.pipelineRequest.lease, `"`)
 }
 
 // prepareGoClient creates one Go client per node, as an application would.
 func prepareGoClient(c *client, _ options, _ int) error {
-	c.sharedConns.once.Do(func() { c.sharedConns.goClient, c.sharedConns.err = sidelock.New("http://" + c.addr) })
-	return c.sharedConns.err
+	c.sharedClient.once.Do(func() { c.sharedClient.goClient, c.sharedClient.err = sidelock.New("http://" + c.addr) })
+	return c.sharedClient.err
 }
 
 // tryLock calls TryLock and Release on the Go client. The client renews the lock automatically, and the sidecar
 // releases it if the program dies.
 func tryLock(c *client) (time.Duration, error) {
-	return lockAndRelease(c.sharedConns.goClient.TryLock, fmt.Sprintf("own-%d", c.number))
+	return lockAndRelease(c.sharedClient.goClient.TryLock, fmt.Sprintf("own-%d", c.number))
 }
 
 // lockContended is like acquireContended, but uses the Go client.
 func lockContended(c *client) (time.Duration, error) {
-	return lockAndRelease(c.sharedConns.goClient.Lock, "contended")
+	return lockAndRelease(c.sharedClient.goClient.Lock, "contended")
 }
 
 // campaign makes the client the leader of an election of its own. The name includes the number of clients, because the
@@ -107,7 +85,7 @@ func campaign(c *client, o options, clients int) error {
 func getOwnElection(c *client) (time.Duration, error) {
 	name := c.electionPrefix + strconv.Itoa(c.number)
 	start := time.Now()
-	e, err := c.sharedConns.goClient.GetElection(context.Background(), name)
+	e, err := c.sharedClient.goClient.GetElection(context.Background(), name)
 	if err == nil && e.Value != name {
 		err = fmt.Errorf("election %s has the wrong leader: %+v", name, e)
 	}

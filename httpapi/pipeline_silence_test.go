@@ -188,7 +188,7 @@ func TestPipeline_InvalidMaxSilence_IsRejected(t *testing.T) {
 			c.send(`{"id":1,"op":"hold","name":"a","max_silence":` + value + `}`)
 			c.wantResponse(1, 400, "code", "invalid_request", "param", "max_silence")
 		}
-		c.send(`{"id":1,"op":"acquire","name":"a","max_silence":"1m"}`)
-		c.wantResponse(1, 400, "code", "invalid_request")
+		c.send(`{"id":1,"op":"renew","name":"a","max_silence":"1m"}`)
+		c.wantResponse(1, 400, "code", "invalid_request", "param", "max_silence")
 	})
 }

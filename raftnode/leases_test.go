@@ -99,7 +99,6 @@ func TestAcquire_ForgottenExplicitLease_IsNotRevived(t *testing.T) {
 						"POST /v1/locks?names=second&names=third&lease=%s",
 						"POST /v1/elections/e?lease=%s",
 						"POST /v1/elections/e/hold?lease=%s",
-						`POST /v1/pipeline {"id":1,"op":"acquire","name":"second","lease":"%s"}`,
 						`POST /v1/pipeline {"id":1,"op":"hold","name":"second","lease":"%s"}`,
 						`POST /v1/pipeline {"id":1,"op":"hold","kind":"election","name":"e","lease":"%s"}`,
 					} {

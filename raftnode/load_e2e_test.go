@@ -355,7 +355,7 @@ func (c *soakClient) useHolds() {
 	silence, end := io.Pipe()
 	defer end.Close()
 	requests := strings.ReplaceAll(`{"id":1,"op":"resume","name":"@-hold","lease":"@-f"}
-{"id":2,"op":"acquire","name":"@-pipelined","owner":"@"}
+{"id":2,"op":"hold","name":"@-pipelined","owner":"@"}
 {"id":3,"op":"hold","kind":"election","name":"@-silent","owner":"@","ttl":"3s"}
 `, "@", c.id)
 	pipeline := c.open(c.transport, 200, "POST /v1/pipeline", io.MultiReader(strings.NewReader(requests), silence))

@@ -17,7 +17,7 @@
 //	cd bench/peers && go run . -delay        # latency with a round trip of 10 ms between the nodes
 //	cd bench/peers && go run . -restarts     # sidelock only; restart time of a follower
 //	cd bench/peers && go run . -resources    # memory and idle CPU time
-//	cd bench/peers && go run . -short-locks  # the Go client, pipelining and plain HTTP
+//	cd bench/peers && go run . -short-locks  # the Go client and plain HTTP
 //	cd bench/peers && go run . -orders       # runs bench/orders; requires root, PostgreSQL and Redis
 //	cd bench/peers && go run . -growth       # sidelock only; draws bench/growth.svg
 //

@@ -102,14 +102,12 @@ var shortLockRows = []struct {
 	clients, rate int // a rate of 0 means closed loop
 }{
 	{"Go client", "lock", 64, 0},
-	{"Pipeline", "pipeline", 64, 0},
-	{"Pipeline", "pipeline", 256, 0},
 	{"Plain HTTP", "acquire", 64, 0},
 	{"Plain HTTP, paced at 50/s", "acquire", 1, 50},
 }
 
-// writeShortLocksReport compares the Go client, pipelining and plain HTTP. It alternates between them, so that a change
-// in the machine's speed affects all of them alike.
+// writeShortLocksReport compares the Go client and plain HTTP. It alternates between them, so that a change in the
+// machine's speed affects them alike.
 func (s *suite) writeShortLocksReport(ctx context.Context) error {
 	results := make([][]measurement, len(shortLockRows))
 	for range s.runsPerRow {

@@ -22,14 +22,15 @@ import (
 	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
-// TestPipeline_CrashesAndDisconnects_KeepsGuarantees has thousands of callers share one connection while the Raft
-// leader, their sidecar and the connection itself are killed. A lock must never have two holders, its tokens must
+// TestPipeline_CrashesAndDisconnects_KeepsGuarantees has thousands of callers share two connections while the Raft
+// leader, a sidecar and the connections themselves are killed. A lock must never have two holders, its tokens must
 // increase, and every request must get a response unless its connection closes.
 func TestPipeline_CrashesAndDisconnects_KeepsGuarantees(t *testing.T) {
 	parallel(t)
 	const callers, names = 2000, 1000
 	g := testcluster.Start(t, 3)
-	o := &pipelineWorkload{t: t, locks: make([]lockState, names), cluster: g, rng: testenv.Rand(t)}
+	o := &pipelineWorkload{t: t, locks: make([]lockState, names), cluster: g, rng: testenv.Rand(t),
+		conns: map[bool]*pipelineClient{}}
 	seed := testenv.Seed(t)
 	ctx, stop := context.WithCancel(t.Context())
 	var running sync.WaitGroup
@@ -53,17 +54,19 @@ func TestPipeline_CrashesAndDisconnects_KeepsGuarantees(t *testing.T) {
 		case 0:
 			killAndRestart(g.Leader())
 		case 1:
-			killAndRestart(o.connect(ctx).node)
+			killAndRestart(o.connect(ctx, fault == 1).node)
 		case 2:
-			o.connect(ctx).close(errors.New("closed by the test"))
+			o.connect(ctx, true).close(errors.New("closed by the test"))
+			o.connect(ctx, false).close(errors.New("closed by the test"))
 		}
 	}
 	stop()
 	running.Wait()
-	t.Logf("%d grants, %d of them of holds; %d calls without a response", o.grants.Load(), o.holds.Load(), o.interrupted.Load())
-	// Neither count can be zero by chance: a third of all requests are holds, and the connection of 2,000 busy callers
-	// breaks at least four times.
-	if o.interrupted.Load() == 0 || o.holds.Load() == 0 {
+	t.Logf("%d grants, %d of them direct; %d calls without a response", o.grants.Load(), o.directGrants.Load(),
+		o.interrupted.Load())
+	// Neither count can be zero by chance: a third of all requests are direct, and the connections of 2,000 busy callers
+	// break at least six times.
+	if o.interrupted.Load() == 0 || o.directGrants.Load() == 0 {
 		t.Error("no request or hold was affected by a fault, so the test is inconclusive")
 	}
 }
@@ -74,17 +77,18 @@ func killAndRestart(n *testcluster.Node) {
 	n.AwaitReady()
 }
 
-// pipelineWorkload is a set of locks for which many callers contend through one shared connection.
+// pipelineWorkload is a set of locks for which many callers contend through two shared connections. One is
+// direct, so closing it releases its locks. The locks of the other last until they are released or expire.
 type pipelineWorkload struct {
 	t       *testing.T
 	cluster *testcluster.Cluster
 	locks   []lockState
 
-	grants, holds, interrupted atomic.Int64
+	grants, directGrants, interrupted atomic.Int64
 
-	mu   sync.Mutex
-	conn *pipelineClient
-	rng  *mathrand.Rand // chooses the node of each connection
+	mu    sync.Mutex
+	conns map[bool]*pipelineClient // by whether they are direct
+	rng   *mathrand.Rand           // chooses the node of each connection
 }
 
 // lockState is what the callers know about one lock.
@@ -102,40 +106,41 @@ func (l *lockState) recordToken(token uint64) uint64 {
 	}
 }
 
-// connect returns the shared connection, opening a new one if it has been closed.
-func (w *pipelineWorkload) connect(ctx context.Context) *pipelineClient {
+// connect returns a shared connection, opening a new one if it has been closed.
+func (w *pipelineWorkload) connect(ctx context.Context, direct bool) *pipelineClient {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for ctx.Err() == nil && (w.conn == nil || w.conn.isClosed()) {
+	for ctx.Err() == nil && (w.conns[direct] == nil || w.conns[direct].isClosed()) {
 		n := w.cluster.Nodes[w.rng.IntN(len(w.cluster.Nodes))]
-		if p, err := openPipeline(n); err == nil {
-			w.conn = p
+		if p, err := openPipeline(n, direct); err == nil {
+			w.conns[direct] = p
 		} else {
 			sleep(ctx, 10*time.Millisecond)
 		}
 	}
-	return w.conn
+	return w.conns[direct]
 }
 
 // lockAndRelease acquires and releases one lock. A request that gets no response is retried with the same lease.
 func (w *pipelineWorkload) lockAndRelease(ctx context.Context, rng *mathrand.Rand) {
 	number := rng.IntN(len(w.locks))
 	lock := &w.locks[number]
-	call := api.PipelineRequest{Op: "acquire", Name: fmt.Sprintf("order-%d", number), Lease: rand.Text(), TTL: "1m"}
+	call := api.PipelineRequest{Op: "hold", Name: fmt.Sprintf("order-%d", number), Lease: rand.Text(), TTL: "1m", Wait: "0s"}
+	direct := false
 	switch rng.IntN(3) {
 	case 0:
 		call.Wait = "1s"
 	case 1:
-		call.Op, call.Wait = "hold", "0s"
+		direct = true
 	}
 	beforeRequest := lock.token.Load()
-	response := w.doWithRetry(call, rng)
+	response := w.doWithRetry(call, direct, rng)
 	if response.Status/100 != 2 {
 		return
 	}
 	w.grants.Add(1)
 	working, before := lock.working.Load(), lock.recordToken(response.Token)
-	if call.Op == "hold" {
+	if direct {
 		// A closed connection may release a hold at any time, so later holders may have overtaken this goroutine.
 		before = beforeRequest
 		if working > response.Token {
@@ -148,23 +153,23 @@ func (w *pipelineWorkload) lockAndRelease(ctx context.Context, rng *mathrand.Ran
 	if before >= response.Token {
 		w.t.Errorf("order %d: token %d follows %d", number, response.Token, before)
 	}
-	if call.Op == "hold" {
-		w.holds.Add(1)
+	if direct {
+		w.directGrants.Add(1)
 	} else {
 		lock.working.Store(response.Token)
 		sleep(ctx, time.Millisecond)
 		lock.working.Store(0)
 	}
 	call.Op, call.TTL, call.Wait = "release", "", ""
-	if response = w.doWithRetry(call, rng); response.Status != http.StatusOK && response.Code != api.CodeLeaseEnded {
+	if response = w.doWithRetry(call, direct, rng); response.Status != http.StatusOK && response.Code != api.CodeLeaseEnded {
 		w.t.Errorf("release: %+v", response)
 	}
 }
 
 // doWithRetry retries a request until its outcome is known.
-func (w *pipelineWorkload) doWithRetry(call api.PipelineRequest, rng *mathrand.Rand) pipelineResponse {
+func (w *pipelineWorkload) doWithRetry(call api.PipelineRequest, direct bool, rng *mathrand.Rand) pipelineResponse {
 	for {
-		p := w.connect(context.Background())
+		p := w.connect(context.Background(), direct)
 		response, err := p.do(call)
 		switch {
 		case err != nil:
@@ -194,7 +199,7 @@ type pipelineResponse struct {
 	Event string `json:"event"`
 }
 
-func openPipeline(n *testcluster.Node) (*pipelineClient, error) {
+func openPipeline(n *testcluster.Node, direct bool) (*pipelineClient, error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	body, out := io.Pipe()
 	p := &pipelineClient{node: n, out: out, cancel: cancel, pending: map[uint64]chan pipelineResponse{}}
@@ -202,7 +207,9 @@ func openPipeline(n *testcluster.Node) (*pipelineClient, error) {
 	if err != nil {
 		return nil, err
 	}
-	req.Header.Set("Sidelock-Socket", "direct")
+	if direct {
+		req.Header.Set("Sidelock-Socket", "direct")
+	}
 	// If the sidecar dies now, net/http does not return an error until the request body is closed.
 	late := time.AfterFunc(5*time.Second, func() { out.CloseWithError(errors.New("the sidecar is silent")) })
 	resp, err := (&http.Transport{}).RoundTrip(req)

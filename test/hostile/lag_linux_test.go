@@ -71,9 +71,10 @@ func (c *busyCluster) largeWrites() crowd {
 	return repeat(c.writer, 8, putValue("web.value", lease.MaxLockValueBytes))
 }
 
-// churn causes events, by acquiring locks that soon expire.
+// churn causes events, by acquiring and releasing locks.
 func (c *busyCluster) churn(clients int) crowd {
-	return repeat(c.writer, clients, pipeline(300, `"op":"acquire","name":"web.churn.#","mode":"shared","ttl":"1s"`)+lastChunk)
+	return repeat(c.writer, clients, pipeline(300, `"op":"hold","name":"web.churn.#","mode":"shared","wait":"0s"`)+
+		chunk(300, `"op":"cancel","request_id":#`)+lastChunk)
 }
 
 // probes have no key, and do not wait for their responses.

@@ -61,7 +61,7 @@ func TestCrowd_FullStateAndAllConnections_MemoryIsBounded(t *testing.T) {
 			n.fillState()
 			// A standby's long poll is essential, so it is served even above the key's share.
 			poll := put("/v1/elections/web.e?wait=5m", `{"lease":"`+standby+`"`+strings.Repeat(" ", tt.bodyBytes)+"}")
-			stalled := pipeline(20, `"op":"acquire","name":"web.1"`) + "ffff\r\n" + filler(16000)
+			stalled := pipeline(20, `"op":"hold","name":"web.1","wait":"0s"`) + "ffff\r\n" + filler(16000)
 			pad := func(request string) string {
 				return strings.Replace(request, "\r\n", "\r\nX-Padding: "+filler(tt.headerBytes)+"\r\n", 1)
 			}
@@ -83,7 +83,7 @@ func TestCrowd_DeepAndWideJSON_MemoryIsBounded(t *testing.T) {
 	for _, value := range []string{strings.Repeat("[", 2000) + strings.Repeat("]", 2000), "[" + strings.Repeat("{},", 1300) + "{}]"} {
 		for _, request := range []string{
 			strings.Replace(post("/v1/locks/web.a", `{"metadata":`+value+"}"), "x-www-form-urlencoded", "json", 1),
-			pipeline(4, `"op":"acquire","metadata":`+value) + lastChunk,
+			pipeline(4, `"op":"hold","metadata":`+value) + lastChunk,
 		} {
 			crowds = append(crowds, crowd{Addr: n.API, Clients: 460, Request: request, Repeat: true})
 		}
