@@ -13,8 +13,8 @@ func standby(lease string, options ...acquireOption) *Acquire {
 }
 
 // renewHolds returns the command with which a sidecar renews its candidates.
-func renewHolds(change func(*Renewal), leases ...string) *KeepAlive {
-	c := &KeepAlive{}
+func renewHolds(change func(*Renewal), leases ...string) *RenewBatch {
+	c := &RenewBatch{}
 	for _, lease := range leases {
 		r := Renewal{Kind: KindElection, Name: "e", Lease: id(lease), AcquireAttemptID: 1, IsHold: true}
 		if change != nil {

@@ -226,7 +226,7 @@ func (s *soak) runPeriods(sidecar *testHost, n int) (heaps []int) {
 
 // emptyCommand is encoded as a command of any operation that has no fields set.
 type emptyCommand struct {
-	lease.KeepAlive
+	lease.RenewBatch
 	op lease.Op
 }
 

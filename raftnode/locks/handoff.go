@@ -30,6 +30,6 @@ func (a *acquisition) acceptHandoff(handoff *lease.Handoff, result lease.Result)
 	result.Index = handoff.Index
 	result.QueuePosition = 0
 	result.RemainingTTL = result.TTL
-	out := a.service.newTimedResult(result, time.Duration(a.lastWaitingAt.Load()))
+	out := a.sidecar.newTimedResult(result, time.Duration(a.lastWaitingAt.Load()))
 	return out, out.ValidFor > out.TTL-out.TTL/3
 }

@@ -91,7 +91,7 @@ func (s *simulation) recordResponse(c *lease.Acquire, code lease.Code, err error
 
 // checkApplied checks the guarantees after each applied command. The caller must hold s.mu.
 func (s *simulation) checkApplied(c lease.Command, r *lease.Result, events []lease.Event) {
-	if c.Op() != lease.OpKeepAlive {
+	if c.Op() != lease.OpRenewBatch {
 		s.tracefLocked("    log %d: %T%+v: %q standing %d token %d", r.Index, c, c, r.Code, r.State, r.Token)
 	}
 	if err := s.state.CheckInvariants(); err != nil {

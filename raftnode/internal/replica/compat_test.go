@@ -13,7 +13,7 @@ import (
 )
 
 // newerCommand is a command whose operation this release does not know.
-type newerCommand struct{ lease.KeepAlive }
+type newerCommand struct{ lease.RenewBatch }
 
 func (*newerCommand) Op() lease.Op { return 200 }
 

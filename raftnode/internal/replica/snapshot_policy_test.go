@@ -35,7 +35,7 @@ func TestSnapshotPolicy_ManySmallCommands_TriggersOneSnapshot(t *testing.T) {
 		var r snapshotPolicy
 		r.reset(rows)
 		renewals := lease.Entry{Commands: []lease.Command{
-			&lease.KeepAlive{Renewals: make([]lease.Renewal, 600)},
+			&lease.RenewBatch{Renewals: make([]lease.Renewal, 600)},
 			&lease.Resume{Holds: make([]lease.ResumedHold, 399)},
 			&lease.Renew{},
 		}}

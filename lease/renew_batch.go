@@ -6,10 +6,10 @@ import (
 	"github.com/sidelock/sidelock/lease/internal/wire"
 )
 
-// MaxRenewalsPerCommand is the maximum number of leases that one KeepAlive or Resume command renews.
+// MaxRenewalsPerCommand is the maximum number of leases that one RenewBatch or Resume command renews.
 const MaxRenewalsPerCommand = 1024
 
-// Renewal identifies one lease to renew in a KeepAlive or Resume command.
+// Renewal identifies one lease to renew in a RenewBatch or Resume command.
 type Renewal struct {
 	Kind  ResourceKind
 	Name  string
@@ -44,32 +44,32 @@ func (r *Renewal) fields(w *wire.Codec) {
 	wire.OptionalInt(w, 8, &r.ClientSilence)
 }
 
-// KeepAlive renews the leases that a sidecar maintains for its waiters and holds.
-type KeepAlive struct {
+// RenewBatch renews the leases that a sidecar maintains for its waiters and holds.
+type RenewBatch struct {
 	Header
 	Renewals []Renewal // at most MaxRenewalsPerCommand
 }
 
 // Op implements [Command].
-func (*KeepAlive) Op() Op { return OpKeepAlive }
+func (*RenewBatch) Op() Op { return OpRenewBatch }
 
-func (c *KeepAlive) fields(w *wire.Codec) {
+func (c *RenewBatch) fields(w *wire.Codec) {
 	wire.List(w, 1, &c.Renewals, func(v *Renewal) { v.fields(w) })
 }
 
-func (c *KeepAlive) validate() *ValidationError {
+func (c *RenewBatch) validate() *ValidationError {
 	if len(c.Renewals) > MaxRenewalsPerCommand {
 		return &ValidationError{Param: "leases"}
 	}
 	return nil
 }
 
-// keepAlive renews leases on behalf of a sidecar's clients and returns the state of each lease. A sidecar does this for
+// renewBatch renews leases on behalf of a sidecar's clients and returns the state of each lease. A sidecar does this for
 // holds and for requests that are waiting for a lock.
 //
 // An explicit lease is never extended here, because its client renews it. If such a lease is waiting for a lock, only
 // the deadline of the waiting claim is extended.
-func (s *commandExecutor) keepAlive(c *KeepAlive) Result {
+func (s *commandExecutor) renewBatch(c *RenewBatch) Result {
 	results := make([]RenewalResult, len(c.Renewals))
 	for i := range c.Renewals {
 		results[i] = s.keepLeaseAlive(&c.Renewals[i])
@@ -77,7 +77,7 @@ func (s *commandExecutor) keepAlive(c *KeepAlive) Result {
 	return Result{Renewals: results}
 }
 
-// keepLeaseAlive performs one renewal of a KeepAlive or Resume command.
+// keepLeaseAlive performs one renewal of a RenewBatch or Resume command.
 func (s *commandExecutor) keepLeaseAlive(req *Renewal) RenewalResult {
 	r, alive := s.lease(req.Lease)
 	if !alive {
@@ -127,7 +127,7 @@ func (h *ResumedHold) fields(w *wire.Codec) {
 	wire.Bool(w, 3, &h.DirectConn)
 }
 
-// Resume moves holds to the proposing sidecar, and renews them like [KeepAlive].
+// Resume moves holds to the proposing sidecar, and renews them like [RenewBatch].
 type Resume struct {
 	Header
 	Holds []ResumedHold // at most MaxRenewalsPerCommand
@@ -148,7 +148,7 @@ func (c *Resume) validate() *ValidationError {
 }
 
 // resumeHolds transfers holds to the sidecar that sent the command. Clients request this after losing the connection to
-// their previous sidecar. It returns one result per renewal, like keepAlive.
+// their previous sidecar. It returns one result per renewal, like renewBatch.
 func (s *commandExecutor) resumeHolds(c *Resume) Result {
 	results := make([]RenewalResult, len(c.Holds))
 	for i := range c.Holds {

@@ -13,7 +13,7 @@ import (
 )
 
 func TestDo_SessionUnknown_OpensAnother(t *testing.T) {
-	withService(t, func(t *testing.T, _ *fakeCluster, s *Service) {
+	withSidecar(t, func(t *testing.T, _ *fakeCluster, s *Sidecar) {
 		c := acquireCmd(lease.KindLock, "l", "holder")
 		if out, err := s.Do(t.Context(), &c); err != nil || out.State != lease.ClaimHolding {
 			t.Fatalf("%+v %v", out, err)
@@ -31,7 +31,7 @@ func TestDo_SessionUnknown_OpensAnother(t *testing.T) {
 
 // The command was applied, but no session can be opened for the retry.
 func TestDo_DelayedResponseThenNoSession_OutcomeUnknown(t *testing.T) {
-	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
+	withSidecar(t, func(t *testing.T, g *fakeCluster, s *Sidecar) {
 		c := acquireCmd(lease.KindLock, "l", "holder")
 		g.beforeResponse = func(applied lease.Command) {
 			if applied.Op() == lease.OpAcquire {
@@ -52,7 +52,7 @@ func TestDo_DelayedResponseThenNoSession_OutcomeUnknown(t *testing.T) {
 
 // The old cluster granted the hold, and the new cluster has no record of it.
 func TestHold_ClusterReplacedBeforeRegistration_IsLost(t *testing.T) {
-	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
+	withSidecar(t, func(t *testing.T, g *fakeCluster, s *Sidecar) {
 		g.beforeResponse = func(applied lease.Command) {
 			if applied.Op() == lease.OpAcquire {
 				g.reset("second")
@@ -70,7 +70,7 @@ func TestHold_ClusterReplacedBeforeRegistration_IsLost(t *testing.T) {
 }
 
 func TestAcquire_GrantedWhileWaiting_Holds(t *testing.T) {
-	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
+	withSidecar(t, func(t *testing.T, g *fakeCluster, s *Sidecar) {
 		holder, waiter := acquireCmd(lease.KindLock, "l", "holder"), acquireCmd(lease.KindLock, "l", "waiter")
 		if out, err := s.Do(t.Context(), &holder); err != nil || out.State != lease.ClaimHolding {
 			t.Fatalf("%+v %v", out, err)
@@ -88,7 +88,7 @@ func TestAcquire_GrantedWhileWaiting_Holds(t *testing.T) {
 }
 
 func TestIsLeader_ResignedThroughOtherSidecar_ReturnsFalse(t *testing.T) {
-	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
+	withSidecar(t, func(t *testing.T, g *fakeCluster, s *Sidecar) {
 		c := acquireCmd(lease.KindElection, "e", "chief")
 		if out, err := s.Do(t.Context(), &c); err != nil || out.State != lease.ClaimHolding {
 			t.Fatalf("%+v %v", out, err)
@@ -114,7 +114,7 @@ func TestIsLeader_ResignedThroughOtherSidecar_ReturnsFalse(t *testing.T) {
 // A client resigns while there is no Raft leader. Its hold is then renewed before the resignation is applied, and the
 // sidecar has not yet received the response to the resignation.
 func TestIsLeader_HoldRenewedBeforeResignApplied_ReturnsFalse(t *testing.T) {
-	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
+	withSidecar(t, func(t *testing.T, g *fakeCluster, s *Sidecar) {
 		g.hasReplica = true // a replica that applies nothing
 		c := acquireCmd(lease.KindElection, "e", "chief")
 		h, _, err := s.Hold(t.Context(), c, -1)
@@ -124,7 +124,7 @@ func TestIsLeader_HoldRenewedBeforeResignApplied_ReturnsFalse(t *testing.T) {
 		var renewed atomic.Bool
 		g.beforeResponse = func(applied lease.Command) {
 			switch applied.Op() {
-			case lease.OpKeepAlive:
+			case lease.OpRenewBatch:
 				renewed.Store(true)
 			case lease.OpRelease:
 				if _, valid, leads := s.IsLeader("e"); leads || !renewed.Load() {
@@ -145,7 +145,7 @@ func TestIsLeader_HoldRenewedBeforeResignApplied_ReturnsFalse(t *testing.T) {
 // The sidecar switches to another cluster while the old one is opening a session for it. The new cluster has assigned
 // the same session ID to another sidecar and would return the cached result of that sidecar's command.
 func TestDo_ClusterReplacedWhileSessionOpens_OpensAnother(t *testing.T) {
-	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
+	withSidecar(t, func(t *testing.T, g *fakeCluster, s *Sidecar) {
 		other := acquireCmd(lease.KindLock, "l", "other")
 		g.beforeResponse = func(c lease.Command) {
 			g.beforeResponse = nil
