@@ -103,7 +103,7 @@ func openScriptedTerminal(t *testing.T, exchanges ...exchange) *terminal {
 		return true
 	})
 	term := openTerminal(t, cluster, "SIDELOCK_SERVER="+server, fmt.Sprint("TTL=", scriptedTTL.Seconds()))
-	for _, script := range []string{"hold.sh", "lock.sh", "with-lock.sh"} {
+	for _, script := range []string{"hold.sh", "lock.sh"} {
 		term.edit(script, "/proc/uptime", "uptime")
 	}
 	term.edit("lock.sh", "sleep 1 & # a step", `touch working; [ "$token" != 9 ] || exit; sleep 0.1 & # a step`)
@@ -114,7 +114,7 @@ func openScriptedTerminal(t *testing.T, exchanges ...exchange) *terminal {
 	return term
 }
 
-func TestScripts_GrantAfterWait_RenewOnlyIfDeadlineIsTooClose(t *testing.T) {
+func TestLockScript_GrantAfterWait_RenewsOnlyIfDeadlineIsTooClose(t *testing.T) {
 	t.Parallel()
 	const wait = 30 * time.Minute
 	usable := exchange{method: "POST", takes: wait, status: 201, body: grantJSON(9, wait, scriptedTTL)}
@@ -129,17 +129,10 @@ func TestScripts_GrantAfterWait_RenewOnlyIfDeadlineIsTooClose(t *testing.T) {
 		"too close":            {leaving(time.Second), renewal},
 		"passed":               {leaving(-time.Second), renewal},
 	} {
-		t.Run("lock.sh/"+name, func(t *testing.T) {
+		t.Run(name, func(t *testing.T) {
 			openScriptedTerminal(t, exchanges...).do("./lock.sh locks/a 2>/dev/null", "working, token 9", "stopped")
 		})
-		t.Run("with-lock.sh/"+name, func(t *testing.T) {
-			openScriptedTerminal(t, exchanges...).do("./with-lock.sh a 7200 -- printenv FENCING_TOKEN", "9")
-		})
 	}
-	t.Run("with-lock.sh/too close for a command that needs most of the TTL", func(t *testing.T) {
-		term := openScriptedTerminal(t, leaving(scriptedTTL*3/4), renewal)
-		term.do("./with-lock.sh a 7200 -- printenv FENCING_TOKEN", "9")
-	})
 }
 
 // The work starts without a renewal. One follows immediately, because it confirms a transfer of the leadership.
@@ -204,6 +197,16 @@ func TestHoldScript_StreamOlderThanTenTTLs_IsReopened(t *testing.T) {
 	})
 }
 
+// Only the first stream must connect, even if no stream has broken yet.
+func TestHoldScript_SecondStreamCannotConnect_Retries(t *testing.T) {
+	t.Parallel()
+	aging := grantJSON(1, 0, scriptedTTL) + `{"event":"keepalive","at_ms":6000001,"valid_for_ms":600000}` + "\n"
+	term := openScriptedTerminal(t, exchange{method: "POST", status: 200, body: aging},
+		exchange{method: "POST", status: 200, body: `{"event":"lost","reason":"released"}` + "\n"})
+	term.do("PATH="+wrapCurl(t, refuseSecondCall)+":$PATH ./hold.sh a -- sleep 600; echo $?",
+		"sleep stopped: released", "76")
+}
+
 // A cluster that has lost its state treats the request as new, and someone else may have had the lock in between.
 func TestHoldScript_ResumesWithoutItsGrant_StopsCommand(t *testing.T) {
 	t.Parallel()
@@ -222,7 +225,7 @@ const invalidResponse = "invalid response: … is not a number"
 // Bash would evaluate the string as 60000.
 func TestScripts_FieldIsNotANumber_StartNoWork(t *testing.T) {
 	t.Parallel()
-	for _, command := range []string{"hold.sh a -- echo working", "lock.sh locks/a 1", "with-lock.sh a 0 -- echo working"} {
+	for _, command := range []string{"hold.sh a -- echo working", "lock.sh locks/a 1"} {
 		for _, field := range []string{"token", "ttl_ms", "at_ms", "valid_for_ms"} {
 			if field == "ttl_ms" && strings.HasPrefix(command, "lock.sh") {
 				continue // it does not read this field

@@ -55,7 +55,7 @@ func (term *terminal) do(command string, want ...string) {
 }
 
 // The sidecar hangs, so the scripts receive no notification and must detect the loss on their own.
-func TestScripts_SidecarHangs_StopBeforeNextGrant(t *testing.T) {
+func TestHoldScript_SidecarHangs_StopsBeforeNextGrant(t *testing.T) {
 	t.Parallel()
 	cluster := testcluster.Start(t, 3)
 	scripts := []struct {
@@ -66,15 +66,12 @@ func TestScripts_SidecarHangs_StopBeforeNextGrant(t *testing.T) {
 	}{
 		{command: `./hold.sh held ttl=15s -- ` + job},
 		{command: `./hold.sh held-stubbornly ttl=15s -- ` + termIgnoringJob},
-		{command: `./with-lock.sh locked 0 ttl=15s -- ` + job},
-		{command: `./with-lock.sh locked-stubbornly 0 ttl=15s -- ` + termIgnoringJob},
-		{command: `./with-lock.sh locked-by-a-script 0 ttl=15s -- ` + wrappedJob},
+		{command: `./hold.sh held-by-a-script ttl=15s -- ` + wrappedJob},
 		{command: `./hold.sh held-escaped ttl=15s -- ` + escapedJob},
-		{command: `./with-lock.sh locked-escaped 0 ttl=15s -- ` + escapedJob},
 		// The command fills the pipe to which the script writes its messages.
 		{command: `./hold.sh held-blocked ttl=15s -- sh -c 'echo $$ >pid; echo working; exec yes >&2' 2> >(sleep 600)`},
 		{command: `./hold.sh held-suspended ttl=15s -- ` + job, suspend: true},
-		{command: `./with-lock.sh locked-suspended 0 ttl=15s -- ` + wrappedJob, suspend: true},
+		{command: `./hold.sh held-suspended-script ttl=15s -- ` + wrappedJob, suspend: true},
 	}
 	for i := range scripts {
 		s := &scripts[i]

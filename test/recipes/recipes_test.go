@@ -21,7 +21,7 @@ import (
 // own lock names.
 func TestRecipesPage_OutputMatches(t *testing.T) {
 	t.Parallel()
-	runPage(t, readPage(t, recipesPage), 9)
+	runPage(t, readPage(t, recipesPage), 8)
 }
 
 // TestScripts_ContendedLocks_OutputMatches runs sessions with the scripts that the recipes page does not show.
@@ -114,9 +114,8 @@ func checkUniqueLockNames(t *testing.T, blocks []block) {
 func TestScripts_WrongArguments_PrintUsage(t *testing.T) {
 	t.Parallel()
 	for _, call := range []string{
-		"with-lock.sh", "with-lock.sh nightly -- true", "with-lock.sh nightly 0 true", "with-lock.sh nightly 0 --",
-		"hold.sh", "hold.sh -- true", "hold.sh nightly true", "history.sh", "spread.sh", "lock.sh", "lock.sh nightly", "set-total.sh", "process-order.sh 17 true",
-		"resume.sh 6",
+		"hold.sh", "hold.sh -- true", "hold.sh nightly true", "hold.sh nightly wait=0 --", "history.sh", "spread.sh",
+		"lock.sh", "lock.sh nightly", "set-total.sh", "process-order.sh 17 true", "resume.sh 6",
 	} {
 		words := strings.Fields(call)
 		out, err := exec.Command(filepath.Join(examples, words[0]), words[1:]...).CombinedOutput()

@@ -64,7 +64,7 @@ func TestHoldScript_ReleaseRejected_Retries(t *testing.T) {
 }
 
 // A node that is cut off keeps rejecting a remote waiter for as long as the outage lasts.
-func TestWithLockScript_LongOutage_RetriesUntilWaitEnds(t *testing.T) {
+func TestHoldScript_LongOutage_Retries(t *testing.T) {
 	t.Parallel()
 	cluster := testcluster.Start(t, 1)
 	var rejected atomic.Int32
@@ -72,37 +72,54 @@ func TestWithLockScript_LongOutage_RetriesUntilWaitEnds(t *testing.T) {
 		if r.Method != http.MethodPost || rejected.Add(1) > 5 {
 			return false
 		}
-		if wait, err := time.ParseDuration(r.FormValue("wait")); err != nil || rejected.Load() > 1 && wait >= 10*time.Minute {
-			t.Errorf("a retry asks to wait for %q, want the rest of 10m", r.FormValue("wait"))
-		}
-		w.WriteHeader(http.StatusGatewayTimeout)
+		http.Error(w, `{"code": "outcome_unknown", "retryable": true}`, http.StatusGatewayTimeout)
 		return true
 	})
-	openTerminal(t, cluster).do("SIDELOCK_SERVER="+server+" ./with-lock.sh patient 600 -- echo working", "working")
+	term := openTerminal(t, cluster, "SIDELOCK_SERVER="+server)
+	term.do("./hold.sh patient wait=10m -- echo working 2>/dev/null", "working")
 }
 
-func TestWithLockScript_LeaseExpiresInQueue_QueuesAgainWithNewID(t *testing.T) {
+// Otherwise cron would add a waiting script at every run while the sidecar is down.
+func TestHoldScript_CannotConnectAtStart_Exits69(t *testing.T) {
 	t.Parallel()
 	cluster := testcluster.Start(t, 1)
-	var expired atomic.Pointer[string]
-	server := startProxy(t, cluster.Nodes[0], func(w http.ResponseWriter, r *http.Request) bool {
-		body, _ := io.ReadAll(r.Body)
-		r.Body = io.NopCloser(bytes.NewReader(body))
-		form, _ := url.ParseQuery(string(body))
-		expired.CompareAndSwap(nil, new(form.Get("lease")))
-		if form.Get("lease") != *expired.Load() {
-			return false
-		}
-		http.Error(w, `{"code": "lease_ended", "reason": "expired"}`, http.StatusGone)
-		return true
-	})
-	openTerminal(t, cluster).do("SIDELOCK_SERVER="+server+" ./with-lock.sh patient 600 -- echo working", "working")
+	untrusted := httptest.NewTLSServer(http.NotFoundHandler())
+	t.Cleanup(untrusted.Close)
+	for name, server := range map[string]string{"refused": "http://127.0.0.1:1", "untrusted": untrusted.URL} {
+		t.Run(name, func(t *testing.T) {
+			term := openTerminal(t, cluster, "SIDELOCK_SERVER="+server)
+			const firstLines = `grep --line-buffered -E '^(curl: |echo |working)'` // a certificate error has several
+			term.do("./hold.sh absent wait=1h -- echo working 2>&1 | "+firstLines+"; echo ${PIPESTATUS[0]}",
+				"curl: …", "echo not started: cannot connect to the sidecar", "69")
+		})
+	}
 }
 
-func TestWithLockScript_NoSidecar_FailsBeforeWaitEnds(t *testing.T) {
+// refuseSecondCall is code for [wrapCurl] that makes the second call exit as if its connection had been refused.
+const refuseSecondCall = `echo >>"$0.calls"; [ "$(wc -l <"$0.calls")" != 2 ] || exit 7`
+
+// The sidecar may have queued or granted the first request, although it sent no response.
+func TestHoldScript_CannotReconnectBeforeFirstEvent_Retries(t *testing.T) {
 	t.Parallel()
-	term := openTerminal(t, testcluster.Start(t, 1), "SIDELOCK_SERVER=http://127.0.0.1:1")
-	term.do("./with-lock.sh absent 3600 -- true 2>/dev/null; echo $?", "69")
+	cluster := testcluster.Start(t, 1)
+	var calls atomic.Int32
+	sidecar := startProxy(t, cluster.Nodes[0], func(http.ResponseWriter, *http.Request) bool {
+		if calls.Add(1) == 1 {
+			panic(http.ErrAbortHandler) // closes the connection
+		}
+		return false
+	})
+	term := openTerminal(t, cluster, "PATH="+wrapCurl(t, refuseSecondCall)+":"+os.Getenv("PATH"),
+		"SIDELOCK_SERVER="+sidecar)
+	term.do("./hold.sh resumed wait=0 -- echo working 2>/dev/null", "working")
+}
+
+// The recipes page recommends timeout(1) as a time limit.
+func TestHoldScript_CommandTimesOut_ReleasesLock(t *testing.T) {
+	t.Parallel()
+	cluster := testcluster.Start(t, 1)
+	openTerminal(t, cluster).do("./hold.sh limited wait=0 ttl=10m -- timeout -k 1m 0.1 sleep 600; echo $?", "124")
+	awaitFree(t, cluster, "limited")
 }
 
 // The sidecar receives the request only after a full TTL, and renews the lock from then on.
@@ -206,7 +223,6 @@ func TestScripts_OldCurl_RetryBrokenRequests(t *testing.T) {
 	esac
 done`)
 	term := openTerminal(t, cluster, "PATH="+bin+":"+os.Getenv("PATH"), "SIDELOCK_SERVER="+sidecar)
-	term.do("./with-lock.sh old-curl 0 ttl=10m -- echo working 2>/dev/null", "working")
 	// curl reports every broken stream on stderr.
 	term.do("./hold.sh old-curl ttl=10m -- echo working 2>/dev/null", "working")
 	term.do("TTL=600 ./lock.sh locks/old-curl 1 | cut -d, -f1", "working", "stopped")
@@ -217,7 +233,7 @@ done`)
 func TestExamples_RemoteAddressWithoutScheme_IsRejected(t *testing.T) {
 	t.Parallel()
 	term := openTerminal(t, testcluster.Start(t, 1), "SIDELOCK_SERVER=0.0.0.0:1")
-	commands := []string{"history.sh a", "hold.sh a -- true", "lock.sh locks/a 1", "with-lock.sh a 0 -- true"}
+	commands := []string{"history.sh a", "hold.sh a -- true", "lock.sh locks/a 1"}
 	for _, command := range commands {
 		term.do("./"+command+" 2>&1; echo $?", "SIDELOCK_SERVER must start with http:// or https://", "2")
 	}
@@ -230,7 +246,7 @@ func TestExamples_AddressList_IsRejected(t *testing.T) {
 		t.Fatal(err)
 	}
 	term := openTerminal(t, testcluster.Start(t, 1), "APP="+app, "SIDELOCK_SERVER=http://localhost:1,http://localhost:2")
-	commands := []string{"./history.sh a", "./hold.sh a -- true", "./lock.sh locks/a 1", "./with-lock.sh a 0 -- true", `sh "$APP"`}
+	commands := []string{"./history.sh a", "./hold.sh a -- true", "./lock.sh locks/a 1", `sh "$APP"`}
 	for _, command := range commands {
 		term.do(command+" 2>&1; echo $?", "SIDELOCK_SERVER must be one address, not a list", "2")
 	}
@@ -244,11 +260,10 @@ func TestExamples_AddressWithTrailingSlash_Works(t *testing.T) {
 	}
 	cluster := testcluster.Start(t, 1)
 	for command, want := range map[string][]string{
-		"./with-lock.sh a 0 ttl=10m -- echo working": {"working"},
-		"./hold.sh b ttl=10m -- echo working":        {"working"},
-		"TTL=600 ./lock.sh locks/c 1 | cut -d, -f1":  {"working", "stopped"},
-		"./history.sh d; echo $?":                    {"0"},
-		`NAME=web-0 sh "$APP" &`:                     {"web-0 is the leader: …"},
+		"./hold.sh b ttl=10m -- echo working":       {"working"},
+		"TTL=600 ./lock.sh locks/c 1 | cut -d, -f1": {"working", "stopped"},
+		"./history.sh d; echo $?":                   {"0"},
+		`NAME=web-0 sh "$APP" &`:                    {"web-0 is the leader: …"},
 	} {
 		t.Run(command, func(t *testing.T) {
 			openTerminal(t, cluster, "APP="+app, "SIDELOCK_SERVER=http://"+cluster.Nodes[0].API+"/").do(command, want...)
@@ -261,10 +276,9 @@ func TestScripts_TemporaryFiles_AreInPrivateDirectory(t *testing.T) {
 	t.Parallel()
 	term := openTerminal(t, testcluster.Start(t, 1), "TTL=600", "TMPDIR="+t.TempDir())
 	const list = `stat -c %A "$TMPDIR"/*`
-	term.do("./with-lock.sh private 0 ttl=10m -- sh -c '"+list+"'", "drwx------")
 	term.edit("lock.sh", "sleep 1 & # a step", list+" & # a step")
 	term.do("./lock.sh locks/private 1", "working, token 1763846400000042", "drwx------", "stopped")
-	term.do(`./hold.sh private ttl=10m -- ls -A "$TMPDIR"`) // it has no files, and the others have removed theirs
+	term.do(`./hold.sh private ttl=10m -- ls -A "$TMPDIR"`) // it has no files, and lock.sh has removed its own
 }
 
 // Secrets must stay out of command lines, which other users can read, and must not be sent to an HTTP proxy.
@@ -282,9 +296,8 @@ func TestExamples_APIKeyAndLeaseID_AreNotLeaked(t *testing.T) {
 	bin := wrapCurl(t, `echo "$*" >>"$(dirname "$0")/seen"`)
 	term := openTerminal(t, cluster, "PATH="+bin+":"+os.Getenv("PATH"), "SIDELOCK_SERVER="+sidecar, "SIDELOCK_API_KEY="+key,
 		"http_proxy=http://127.0.0.1:1")
-	term.do("./with-lock.sh script 0 -- sh -c 'echo working ${SIDELOCK_API_KEY-without the key}'", "working without the key")
 	term.do("./hold.sh script -- sh -c 'echo working ${SIDELOCK_API_KEY-without the key}'", "working without the key")
-	term.do("./history.sh script | grep -c granted", "2")
+	term.do("./history.sh script | grep -c granted", "1")
 	term.do("./lock.sh locks/script 1", "working, token 1763846400000050", "stopped")
 	term.do("grep -c v1/locks "+bin+"/seen | sed 's/^[1-9].*/many/'", "many")
 	term.do("grep -e lease= -e "+key+" "+bin+"/seen || echo none", "none")
