@@ -102,8 +102,8 @@ func TestExplain_NoRaftLeader_GivesOnePieceOfAdvice(t *testing.T) {
 	s := newFakeSidecar(t)
 	s.on("GET /v1/cluster", 503,
 		`{"code":"no_leader","title":"No Raft leader","status":503,"detail":"none was found; see GET /v1/cluster"}`)
-	out := invokeOn(t, s, ExitFailed, "members")
-	if want := "sidelock members: GET /v1/cluster: No Raft leader (no_leader); `sidelock status` shows what is wrong with the cluster\n"; out.stderr != want {
+	out := invokeOn(t, s, ExitFailed, "member", "list")
+	if want := "sidelock member list: GET /v1/cluster: No Raft leader (no_leader); `sidelock status` shows what is wrong with the cluster\n"; out.stderr != want {
 		t.Errorf("got %q, want %q", out.stderr, want)
 	}
 }

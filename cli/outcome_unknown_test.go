@@ -28,8 +28,8 @@ func TestCommand_ResponseLost_DoesNotDenyTheChange(t *testing.T) {
 		{"value set a --token 5 x", "stale_token", 2, ExitOutcomeUnknown, "may have been changed before that"},
 		// Nothing would stop a delayed copy of this write, so there must not be a second one.
 		{"value set a x", "version_mismatch", 1, ExitOutcomeUnknown, "check the value"},
-		{"release a --force --token 5 --message test --immediate", "stale_token", 2, ExitOutcomeUnknown, "the responses were lost"},
-		{"transfer-leader a", "stale_token", 2, ExitOK, "web-1 took over from web-0"},
+		{"force-release a --token 5 --message test --immediate", "stale_token", 2, ExitOutcomeUnknown, "the responses were lost"},
+		{"transfer a", "stale_token", 2, ExitOK, "web-1 took over from web-0"},
 	} {
 		t.Run(c.command, func(t *testing.T) {
 			t.Parallel()

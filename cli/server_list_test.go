@@ -57,7 +57,7 @@ func TestStatus_ServerList_ComparesEntries(t *testing.T) {
 func TestServerList_CommandForOneNode_IsRejected(t *testing.T) {
 	t.Parallel()
 	env := []string{"SIDELOCK_SERVER=" + serveCluster(t) + "," + serveCluster(t)}
-	for _, command := range []string{"status --ready", "backup --stale", "limits --max-leases 1000", "remove n1"} {
+	for _, command := range []string{"status --ready", "backup --stale", "limits --max-leases 1000", "member remove n1"} {
 		out := invoke(t, env, strings.Fields(command)...)
 		if out.code != ExitUsage {
 			t.Errorf("%s: exit code %d, want %d: %s", command, out.code, ExitUsage, out.stderr)
@@ -71,7 +71,7 @@ func TestServerList_EntryIsDown_UsesAnother(t *testing.T) {
 	k := newAuthSidecar(t, true)
 	list := "127.0.0.1:1, " + strings.TrimPrefix(k.URL, "https://")
 	env := []string{"SIDELOCK_SERVER=" + list, "SIDELOCK_API_KEY=" + testKey, "SIDELOCK_API_CA=" + writeCAFile(t, k)}
-	for _, command := range []string{"locks", "release nightly --force --token 42 --message stuck"} {
+	for _, command := range []string{"locks", "force-release nightly --token 42 --message stuck"} {
 		if out := invoke(t, env, strings.Fields(command)...); out.code != ExitOK {
 			t.Errorf("%s: exit code %d: %s", command, out.code, out.stderr)
 		}
@@ -94,7 +94,7 @@ func TestServerList_EntryHangs_UsesAnother(t *testing.T) {
 		a, b := httptest.NewServer(handler), httptest.NewServer(handler)
 		t.Cleanup(a.Close)
 		t.Cleanup(b.Close)
-		out := invokeOnHost(t, host, nil, "members", "--server", a.URL+","+b.URL)
+		out := invokeOnHost(t, host, nil, "member", "list", "--server", a.URL+","+b.URL)
 		if out.code == ExitOK {
 			return
 		}

@@ -70,9 +70,8 @@ func TestUsage_Mistake_FailsBeforeAnyRequest(t *testing.T) {
 		{"a command where none is run", nil, []string{"locks", "--", "true"}, "unexpected argument true"},
 		{"bad format", nil, []string{"locks", "--output", "xml"}, `--output: "xml" is not one of text, json`},
 		{"bad kind", nil, []string{"watch", "--kind", "lease"}, `--kind: "lease" is not one of lock, election`},
-		{"no force", nil, []string{"release", "a"}, "--force is required, because this revokes the grants of other clients"},
-		{"a name and a selection", nil, []string{"release", "--force", "a", "--prefix", "b"}, "either one grant with NAME and --token, or several with --prefix"},
-		{"bad token", nil, []string{"release", "--force", "a", "--token", "x", "--message", "y"}, `--token: "x" is not a whole number`},
+		{"a name and a selection", nil, []string{"force-release", "a", "--prefix", "b"}, "either one grant with NAME and --token, or several with --prefix"},
+		{"bad token", nil, []string{"force-release", "a", "--token", "x", "--message", "y"}, `--token: "x" is not a whole number`},
 		{"no home", []string{"HOME="}, []string{"recover"}, "--data-dir: "},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -93,11 +92,11 @@ func TestUsage_Mistake_FailsBeforeAnyRequest(t *testing.T) {
 }
 
 func TestEnv_CommandLineOnlyFlag_IgnoresVariable(t *testing.T) {
-	out := invoke(t, []string{"SIDELOCK_FORCE=true", "SIDELOCK_TOKEN=7", "SIDELOCK_REASON=x"}, "release", "a")
+	out := invoke(t, []string{"SIDELOCK_PREFIX=a", "SIDELOCK_MESSAGE=x"}, "force-release")
 	if out.code != ExitUsage {
 		t.Errorf("exit code %d", out.code)
 	}
-	mustContain(t, out.stderr, "--force is required", "environment variable SIDELOCK_FORCE is not known")
+	mustContain(t, out.stderr, "select either one grant", "environment variable SIDELOCK_PREFIX is not known")
 }
 
 func TestEnv_VariablesSetByRun_CauseNoWarning(t *testing.T) {
@@ -141,7 +140,7 @@ func TestHelp_Commands_AreGroupedWithMainOnesFirst(t *testing.T) {
 // leafCommands returns the commands that have their own flags, in the order of --help.
 func leafCommands(root *cobra.Command) (all []*cobra.Command) {
 	for _, command := range root.Commands() {
-		if command.Name() == "value" {
+		if command.HasSubCommands() && !command.HasAvailableLocalFlags() {
 			all = append(all, command.Commands()...)
 		} else {
 			all = append(all, command)

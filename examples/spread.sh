@@ -13,5 +13,5 @@ next_to_transfer() {
     | [$all | group_by(.leader.via_node)[] | select((length - 1) * $sidecars >= ($all | length))][0][0].name // empty'
 }
 while name=$(next_to_transfer "$1") && [ -n "$name" ]; do
-  "${sidelock[@]}" transfer-leader -- "$name"
+  "${sidelock[@]}" transfer -- "$name"
 done

@@ -58,7 +58,7 @@ func TestPorts_LocalNodePaused_Pass(t *testing.T) {
 	for _, flag := range []string{"--api-addr " + n.API, "--peer-addr " + n.Peer} {
 		d.want(t, doctor.SeverityOK, doctor.CheckPort, flag, "by the running sidecar")
 	}
-	for _, command := range []string{"status", "locks --output json", "release --force nightly"} {
+	for _, command := range []string{"status", "locks --output json", "force-release nightly"} {
 		began := time.Now()
 		asked := n.Run(strings.Fields(command + " --server " + n.API)...)
 		if asked.ExitCode != 1 || !strings.Contains(asked.Stderr, "is not responding: it is paused") {

@@ -590,5 +590,5 @@ tests:
           - exp_labels: {severity: warning, job: sidelock}
             exp_annotations:
               summary: "sidelock: sidecars are running different versions"
-              description: "Locks are still available. `sidelock members` shows the versions. Finish the upgrade."
+              description: "Locks are still available. `sidelock member list` shows the versions. Finish the upgrade."
               runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockversionskew

@@ -27,7 +27,7 @@ type ciJob struct {
 	acquire, renew, cleanup string // shell scripts
 }
 
-var laterCIStep = regexp.MustCompile(`lease renew|lease release|-X PUT|-X DELETE|jq -r \.state`)
+var laterCIStep = regexp.MustCompile(`lock renew|lock release|-X PUT|-X DELETE|jq -r \.state`)
 
 func forEachCIRecipe(t *testing.T, test func(*testing.T, *ciJob)) {
 	t.Parallel()

@@ -29,13 +29,13 @@ func TestReadme_QuickStart_Works(t *testing.T) {
 
 // Candidates that were entered with curl do nothing by themselves. Where a step of the transfer is missing, the command
 // must name the request to send.
-func TestTransferLeader_CurlCandidates_PrintsMissingRequests(t *testing.T) {
+func TestTransfer_CurlCandidates_PrintsMissingRequests(t *testing.T) {
 	t.Parallel()
 	const (
 		election        = " localhost:5625/v1/elections/mail"
 		renew           = "curl -X PUT -d lease=$STANDBY_LEASE"
 		awaitLeadership = renew + " -d wait=5m" + election + " && " + renew + election
-		transfer        = "sidelock transfer-leader mail"
+		transfer        = "sidelock transfer mail"
 		resign          = "curl -X DELETE -d lease=$LEADER_LEASE" + election
 	)
 	cluster, _ := startDev(t, readPage(t, tourPage))

@@ -58,7 +58,7 @@ func TestPage_ClusterChanges_UpdatesLive(t *testing.T) {
 	p.click(rowSelector("lock", "deploy") + " a")
 	p.awaitText("#detail", "deploy", "Waiting, in queue order", "web-1")
 	mustEvaluate[any](p, "document.querySelector('.force summary').click()")
-	p.awaitText("#detail .force code", "sidelock release --force deploy --token "+strconv.FormatUint(held.Body.Token, 10))
+	p.awaitText("#detail .force code", "sidelock force-release deploy --token "+strconv.FormatUint(held.Body.Token, 10))
 	p.awaitCondition("document.querySelectorAll('form:not(#key-form)').length === 0") // the page is read-only
 	other.Delete("/v1/locks/deploy", "lease", held.Body.Lease).Want(t, 200)
 	if wait.Wait(); next.Status != 201 || next.Body.Token <= held.Body.Token {

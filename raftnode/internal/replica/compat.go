@@ -15,7 +15,7 @@ func WithUpgradeHint(err error) error {
 		return err
 	}
 	return fmt.Errorf("%w. To fix: start the release that this data directory last ran with, or a newer one. "+
-		"To see which releases the cluster runs, use `sidelock members` on a running sidecar", err)
+		"To see which releases the cluster runs, use `sidelock member list` on a running sidecar", err)
 }
 
 // checkFormatSupported returns an error if a log entry or the newest snapshot was written in an unsupported

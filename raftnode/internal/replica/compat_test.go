@@ -29,7 +29,7 @@ func wantUpgradeHint(t *testing.T, err error) {
 		t.Fatalf("got %v, want ErrNewer", err)
 	}
 	for _, part := range []string{"upgrade this node", "start the release that this data directory last ran with",
-		"`sidelock members`"} {
+		"`sidelock member list`"} {
 		if !strings.Contains(err.Error(), part) {
 			t.Errorf("%q is missing: %v", part, err)
 		}

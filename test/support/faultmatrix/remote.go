@@ -118,7 +118,7 @@ func campaign(ctx context.Context, c *client.Client) error {
 	return err
 }
 
-// waitForLock waits as `sidelock lease acquire` does, but gives up if its lease expires in the queue.
+// waitForLock waits as `sidelock lock acquire` does, but gives up if its lease expires in the queue.
 func waitForLock(ctx context.Context, c *client.Client) error {
 	params := url.Values{"lease": {rand.Text()}, "wait": {"1h"}}
 	return c.Do(ctx, http.MethodPost, "/v1/locks/"+contendedName, params, new(api.LockGrant))

@@ -45,7 +45,7 @@ const (
 // retryScript stands in for the program, and repeats the one-shot commands. It forwards standard error line by line.
 const retryScript = `#!/usr/bin/env bash
 case $1 in
-elections | leader | release | show | status | transfer-leader | value)
+elections | force-release | leader | show | status | transfer | value)
   for ((attempt = 1; attempt < %[3]d; attempt++)); do
     { %[1]q "$@" 2>&1 >&3 | while IFS= read -r line; do
       [[ $line != *%[2]q* ]] || exit 1

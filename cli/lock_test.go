@@ -21,19 +21,19 @@ func (s *fakeSidecar) grantLeases(t *testing.T) string {
 	return filepath.Join(t.TempDir(), "lease")
 }
 
-func leaseArgs(verb, file string) []string {
-	args := []string{"lease", verb, "a", "--file", file}
+func lockArgs(verb, file string) []string {
+	args := []string{"lock", verb, "a", "--file", file}
 	if verb == "acquire" {
 		return append(args, "--ttl", "3s")
 	}
 	return args
 }
 
-func TestLeaseAcquire_CreatesPrivateFileFirst_AndNeverReusesIt(t *testing.T) {
+func TestLockAcquire_CreatesPrivateFileFirst_AndNeverReusesIt(t *testing.T) {
 	simulate(t, func(t *testing.T, s *fakeSidecar) {
 		file := s.grantLeases(t)
 		s.onDelayed("POST /v1/locks/a", time.After(5*time.Second), leaseGrantJSON)
-		wantExit := s.start(t, leaseArgs("acquire", file)...)
+		wantExit := s.start(t, lockArgs("acquire", file)...)
 		synctest.Wait()
 		if info, err := os.Stat(file); err != nil || info.Size() == 0 || runtime.GOOS != "windows" && info.Mode() != 0o600 {
 			t.Errorf("before the response, the file is %+v, %v; want a private file with the ID", info, err)
@@ -41,18 +41,18 @@ func TestLeaseAcquire_CreatesPrivateFileFirst_AndNeverReusesIt(t *testing.T) {
 		if got := wantExit(ExitOK).stdout; got != "7\n" {
 			t.Errorf("printed %q, want only the token", got)
 		}
-		invokeOn(t, s, ExitFailed, leaseArgs("acquire", file)...)
-		invokeOn(t, s, ExitFailed, "lease", "release", "typo", "--file", file)
+		invokeOn(t, s, ExitFailed, lockArgs("acquire", file)...)
+		invokeOn(t, s, ExitFailed, "lock", "release", "typo", "--file", file)
 		if got := strings.Join(s.requests(), ", "); got != "POST /v1/locks/a, PUT /v1/locks/a" {
 			t.Errorf("got the requests %s, want one acquire and its renewal", got)
 		}
-		invokeOn(t, s, ExitOK, leaseArgs("renew", file)...)
-		invokeOn(t, s, ExitOK, leaseArgs("release", file)...)
-		invokeOn(t, s, ExitFailed, leaseArgs("release", file)...)
+		invokeOn(t, s, ExitOK, lockArgs("renew", file)...)
+		invokeOn(t, s, ExitOK, lockArgs("release", file)...)
+		invokeOn(t, s, ExitFailed, lockArgs("release", file)...)
 	})
 }
 
-func TestLease_RequestFails_KeepsFileIfLockMayBeBlocked(t *testing.T) {
+func TestLock_RequestFails_KeepsFileIfLockMayBeBlocked(t *testing.T) {
 	for _, c := range []struct {
 		verb, method, code string
 		status, exit       int
@@ -71,10 +71,10 @@ func TestLease_RequestFails_KeepsFileIfLockMayBeBlocked(t *testing.T) {
 		simulate(t, func(t *testing.T, s *fakeSidecar) {
 			file := s.grantLeases(t)
 			if c.verb != "acquire" {
-				invokeOn(t, s, ExitOK, leaseArgs("acquire", file)...)
+				invokeOn(t, s, ExitOK, lockArgs("acquire", file)...)
 			}
 			s.on(c.method+" /v1/locks/a", c.status, fmt.Sprintf(`{"code":%q,"status":%d}`, c.code, c.status))
-			out := invokeOn(t, s, c.exit, leaseArgs(c.verb, file)...).stdout
+			out := invokeOn(t, s, c.exit, lockArgs(c.verb, file)...).stdout
 			if _, err := os.Stat(file); (err == nil) != c.keepsFile || out != "" {
 				t.Errorf("%+v: file error %v, output %q", c, err, out)
 			}
@@ -82,38 +82,38 @@ func TestLease_RequestFails_KeepsFileIfLockMayBeBlocked(t *testing.T) {
 	}
 }
 
-func TestLeaseRenew_LateResponseOrPendingRelease_Fails(t *testing.T) {
+func TestLockRenew_LateResponseOrPendingRelease_Fails(t *testing.T) {
 	simulate(t, func(t *testing.T, s *fakeSidecar) {
 		file := s.grantLeases(t)
-		invokeOn(t, s, ExitOK, leaseArgs("acquire", file)...)
+		invokeOn(t, s, ExitOK, lockArgs("acquire", file)...)
 		s.onDelayed("PUT /v1/locks/a", time.After(3*time.Second), leaseGrantJSON)
-		invokeOn(t, s, ExitOutcomeUnknown, leaseArgs("renew", file)...)
+		invokeOn(t, s, ExitOutcomeUnknown, lockArgs("renew", file)...)
 
 		s.on("DELETE /v1/locks/a", 504, `{"code":"outcome_unknown","status":504}`)
-		invokeOn(t, s, ExitOutcomeUnknown, leaseArgs("release", file)...)
+		invokeOn(t, s, ExitOutcomeUnknown, lockArgs("release", file)...)
 		s.grantLeases(t)
-		invokeOn(t, s, ExitLockLost, leaseArgs("renew", file)...)
-		invokeOn(t, s, ExitOK, leaseArgs("release", file)...)
+		invokeOn(t, s, ExitLockLost, lockArgs("renew", file)...)
+		invokeOn(t, s, ExitOK, lockArgs("release", file)...)
 	})
 }
 
-func TestLeaseAcquire_InvalidFlags_CreateNoFile(t *testing.T) {
+func TestLockAcquire_InvalidFlags_CreateNoFile(t *testing.T) {
 	s := newFakeSidecar(t)
 	file := s.grantLeases(t)
 	for _, flags := range []string{"", "--ttl 0s", "--ttl 25h", "--ttl 1m --wait -1s", "--ttl 1m --owner \x01"} {
-		invokeOn(t, s, ExitUsage, append([]string{"lease", "acquire", "a", "--file", file}, strings.Fields(flags)...)...)
+		invokeOn(t, s, ExitUsage, append([]string{"lock", "acquire", "a", "--file", file}, strings.Fields(flags)...)...)
 		if _, err := os.Stat(file); err == nil {
 			t.Fatalf("%q: the file was created", flags)
 		}
 	}
 }
 
-func TestLeaseAcquire_OutageDuringWait_RetriesUntilWaitEnds(t *testing.T) {
+func TestLockAcquire_OutageDuringWait_RetriesUntilWaitEnds(t *testing.T) {
 	for wait, exit := range map[string]int{"10m": ExitOK, "1m": ExitFailed} {
 		simulate(t, func(t *testing.T, s *fakeSidecar) {
 			file := s.grantLeases(t)
 			s.on("POST /v1/locks/a", 503, `{"code":"draining","status":503}`)
-			wantExit := s.start(t, append(leaseArgs("acquire", file), "--wait", wait)...)
+			wantExit := s.start(t, append(lockArgs("acquire", file), "--wait", wait)...)
 			time.Sleep(5 * time.Minute)
 			s.grantLeases(t)
 			wantExit(exit)
@@ -121,12 +121,12 @@ func TestLeaseAcquire_OutageDuringWait_RetriesUntilWaitEnds(t *testing.T) {
 	}
 }
 
-func TestLeaseAcquire_WaiterExpires_QueuesAgain(t *testing.T) {
+func TestLockAcquire_WaiterExpires_QueuesAgain(t *testing.T) {
 	simulate(t, func(t *testing.T, s *fakeSidecar) {
 		file := s.grantLeases(t)
 		s.on("POST /v1/locks/a", 410, `{"code":"lease_ended","status":410,"reason":"released"}`)
 		s.overrideFirst("POST /v1/locks/a", 1, `{"code":"lease_ended","status":410,"reason":"expired"}`)
-		invokeOn(t, s, ExitLockLost, append(leaseArgs("acquire", file), "--wait", "10m")...)
+		invokeOn(t, s, ExitLockLost, append(lockArgs("acquire", file), "--wait", "10m")...)
 		if got := s.requests(); len(got) != 2 {
 			t.Errorf("got the requests %v, want a retry after the expiry and none after the release", got)
 		}

@@ -16,11 +16,10 @@ import (
 	"github.com/sidelock/sidelock/client/admin"
 )
 
-// releaseCommand implements `sidelock release`, which lets an administrator force-release the grants of other
+// forceReleaseCommand implements `sidelock force-release`, which lets an administrator revoke the grants of other
 // clients.
-type releaseCommand struct {
+type forceReleaseCommand struct {
 	nameArgument
-	Force     bool   `flag:"force" help:"Required, because this revokes the grants of other clients. To release your own, use the API with your lease ID."`
 	Kind      string `flag:"kind" placeholder:"KIND" enum:"lock,election" default:"lock" help:"Kind of resource: lock or election."`
 	Token     uint64 `flag:"token" placeholder:"T" help:"Fencing token of the grant. Required with NAME. Without it, the command only lists the holders."`
 	Message   string `flag:"message" placeholder:"TEXT" help:"Reason, which is sent to the holder and recorded in the history. Required. Without it, the command only lists the holders."`
@@ -33,10 +32,7 @@ type releaseCommand struct {
 
 // Run force-releases the selected grants. It lists the grants without releasing them if --message is missing, or if
 // NAME is given without --token.
-func (r *releaseCommand) Run(ctx context.Context, inv *invocation) error {
-	if !r.Force {
-		return flags.UsageError("--force is required, because this revokes the grants of other clients")
-	}
+func (r *forceReleaseCommand) Run(ctx context.Context, inv *invocation) error {
 	if many := r.Prefix != "" || r.Owner != ""; many == (r.Name != "") || many && r.Token != 0 {
 		return flags.UsageError("select either one grant with NAME and --token, or several with --prefix or --owner")
 	}
@@ -78,7 +74,7 @@ func (r *releaseCommand) Run(ctx context.Context, inv *invocation) error {
 }
 
 // unselected returns the revoked grants that the flags did not select, without duplicates.
-func (r *releaseCommand) unselected(revoked []api.RevokedGrant, selected []namedGrant) (others []api.RevokedGrant) {
+func (r *forceReleaseCommand) unselected(revoked []api.RevokedGrant, selected []namedGrant) (others []api.RevokedGrant) {
 	seen := map[api.RevokedGrant]bool{}
 	for _, g := range selected {
 		seen[api.RevokedGrant{Kind: r.Kind, Name: g.name, Token: g.Token}] = true
@@ -99,7 +95,7 @@ func printAlsoRevoked(inv *invocation, grants []api.RevokedGrant) {
 	}
 }
 
-func (r *releaseCommand) noSuchGrantError() error {
+func (r *forceReleaseCommand) noSuchGrantError() error {
 	return fmt.Errorf("nothing was done: there is no such grant; `sidelock %ss` lists the current holders", r.Kind)
 }
 
@@ -110,7 +106,7 @@ type namedGrant struct {
 }
 
 // selectGrants returns the grants that match the flags.
-func (r *releaseCommand) selectGrants(ctx context.Context, cl *admin.Admin) (selected []namedGrant, err error) {
+func (r *forceReleaseCommand) selectGrants(ctx context.Context, cl *admin.Admin) (selected []namedGrant, err error) {
 	kind := client.Kind(r.Kind)
 	views := make([]*resourceView, 1)
 	if r.Name != "" {
@@ -139,7 +135,7 @@ func (r *releaseCommand) selectGrants(ctx context.Context, cl *admin.Admin) (sel
 }
 
 // dryRunError returns an error that lists the first few grants and the flags needed to release them.
-func (r *releaseCommand) dryRunError(grants []namedGrant) error {
+func (r *forceReleaseCommand) dryRunError(grants []namedGrant) error {
 	missing := "--message is"
 	switch needsToken := r.Name != "" && r.Token == 0; {
 	case needsToken && r.Message == "":
@@ -187,7 +183,7 @@ const maxConcurrentReleases = 32
 // A grant that no longer exists is not counted and is normally not an error. But if a response was lost, an
 // earlier attempt of this command may have released the grant. The error then matches both ErrStaleToken and
 // ErrOutcomeUnknown.
-func (r *releaseCommand) releaseAll(ctx context.Context, cl *admin.Admin, grants []namedGrant) (released int,
+func (r *forceReleaseCommand) releaseAll(ctx context.Context, cl *admin.Admin, grants []namedGrant) (released int,
 	longest api.Milliseconds, others []api.RevokedGrant, failed error) {
 	var (
 		mu      sync.Mutex

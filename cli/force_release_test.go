@@ -20,29 +20,29 @@ func newAdminSidecar(t *testing.T) (*fakeSidecar, string) {
 	return s, dir
 }
 
-func TestRelease_FlagMissing_SaysThatItIsRequired(t *testing.T) {
+func TestForceRelease_FlagMissing_SaysThatItIsRequired(t *testing.T) {
 	s, dir := newAdminSidecar(t)
 	for want, flags := range map[string][]string{
 		"--message is required":              {"--token", "42"},
 		"--token is required":                {"--message", "stuck"},
 		"--token and --message are required": nil,
 	} {
-		out := invokeOn(t, s, ExitUsage, append([]string{"release", "--force", "nightly", "--data-dir", dir}, flags...)...)
+		out := invokeOn(t, s, ExitUsage, append([]string{"force-release", "nightly", "--data-dir", dir}, flags...)...)
 		mustContain(t, out.stderr, "nothing was done, because "+want+".")
 	}
 }
 
-func TestRelease_NoToken_OnlyListsGrants(t *testing.T) {
+func TestForceRelease_NoToken_OnlyListsGrants(t *testing.T) {
 	s, dir := newAdminSidecar(t)
-	out := invokeOn(t, s, ExitUsage, "release", "--force", "nightly", "--data-dir", dir)
+	out := invokeOn(t, s, ExitUsage, "force-release", "nightly", "--data-dir", dir)
 	mustContain(t, out.stderr, "nothing was done", "held by web-0 (commit=4f2a job=report) for 8m12s (token 42)", "repeat the command with: --token 42 --message")
-	out = invokeOn(t, s, ExitUsage, "release", "--force", "--kind", "election", "boss", "--message", "x", "--data-dir", dir)
+	out = invokeOn(t, s, ExitUsage, "force-release", "--kind", "election", "boss", "--message", "x", "--data-dir", dir)
 	mustContain(t, out.stderr, "boss: held by web-0 for 1m (token 48)")
 	s.on("GET /v1/locks/report", 200, reportRevoked)
-	out = invokeOn(t, s, ExitUsage, "release", "--force", "report", "--data-dir", dir)
+	out = invokeOn(t, s, ExitUsage, "force-release", "report", "--data-dir", dir)
 	mustContain(t, out.stderr, "\n  report: unavailable for another 9m59s after a forced release of n1 (token 9)",
 		"repeat the command with: --token 9 --message")
-	out = invokeOn(t, s, ExitFailed, "release", "--force", "idle", "--data-dir", dir)
+	out = invokeOn(t, s, ExitFailed, "force-release", "idle", "--data-dir", dir)
 	mustContain(t, out.stderr, "nothing was done: there is no such grant; `sidelock locks` lists")
 	for _, asked := range s.requests() {
 		if !strings.HasPrefix(asked, "GET ") {
@@ -52,21 +52,21 @@ func TestRelease_NoToken_OnlyListsGrants(t *testing.T) {
 }
 
 // The sidecar at --server reports where its admin socket is.
-func TestRelease_NoDataDir_QueriesSidecar(t *testing.T) {
+func TestForceRelease_NoDataDir_QueriesSidecar(t *testing.T) {
 	s, dir := newAdminSidecar(t)
 	s.on("GET /v1/cluster", 200, strings.Replace(clusterJSON(leaderOne, "1", voterOne), `"data_dir":null`,
 		`"data_dir":"`+dir+`"`, 1))
 	s.on("DELETE /v1/locks/nightly/holders/42", 200,
 		`{"name":"nightly","state":"force_released","owner":"web-0","token":42,"free_in_ms":0}`)
-	out := invokeOn(t, s, ExitOK, "release", "--force", "nightly", "--token", "42", "--message", "stuck")
+	out := invokeOn(t, s, ExitOK, "force-release", "nightly", "--token", "42", "--message", "stuck")
 	wantText(t, out.stdout, "revoked 1 grant; free now")
 }
 
-func TestRelease_UsesAdminSocket(t *testing.T) {
+func TestForceRelease_UsesAdminSocket(t *testing.T) {
 	s, dir := newAdminSidecar(t)
 	s.on("DELETE /v1/locks/nightly/holders/42", 200,
 		`{"name":"nightly","state":"force_released","owner":"web-0","token":42,"free_in_ms":8000}`)
-	args := []string{"release", "--force", "nightly", "--token", "42", "--message", "stuck since noon", "--data-dir", dir}
+	args := []string{"force-release", "nightly", "--token", "42", "--message", "stuck since noon", "--data-dir", dir}
 	out := invokeOn(t, s, ExitOK, args...)
 	wantText(t, out.stdout,
 		"The job may still be running: stop it. If it is certainly dead, repeat with `--immediate`.\n"+
@@ -81,15 +81,14 @@ func TestRelease_UsesAdminSocket(t *testing.T) {
 }
 
 // A response lists only the first holders.
-func TestRelease_HolderNotListed_ReleasesByToken(t *testing.T) {
+func TestForceRelease_HolderNotListed_ReleasesByToken(t *testing.T) {
 	s, dir := newAdminSidecar(t)
 	s.on("DELETE /v1/locks/nightly/holders/1042", 200, forceReleaseResponse("web-9", 0))
-	args := []string{"release", "nightly", "--token", "1042", "--message", "stuck", "--data-dir", dir}
-	wantText(t, invokeOn(t, s, ExitOK, append(args, "--force")...).stdout, "revoked 1 grant; free now")
-	invokeOn(t, s, ExitUsage, append(args, "--force=false")...)
+	args := []string{"force-release", "nightly", "--token", "1042", "--message", "stuck", "--data-dir", dir}
+	wantText(t, invokeOn(t, s, ExitOK, args...).stdout, "revoked 1 grant; free now")
 }
 
-func TestRelease_HolderIsProcess_SuggestsKill(t *testing.T) {
+func TestForceRelease_HolderIsProcess_SuggestsKill(t *testing.T) {
 	for owner, how := range map[string]string{
 		"web-2:30728":              "on web-2, `kill -9 30728` and its child processes",
 		"db.example.org:4194304":   "on db.example.org, `kill -9 4194304` and its child processes",
@@ -112,11 +111,11 @@ func TestRelease_HolderIsProcess_SuggestsKill(t *testing.T) {
 }
 
 // The `sidelock run` process terminates the job. If it were killed, the job would keep running.
-func TestRelease_HolderIsSidelockRun_DoesNotSuggestKill(t *testing.T) {
+func TestForceRelease_HolderIsSidelockRun_DoesNotSuggestKill(t *testing.T) {
 	s, dir := newAdminSidecar(t)
 	s.on("GET /v1/locks/nightly", 200, strings.Replace(nightlyHeld, `"job":"report"`, `"command":"job.sh"`, 1))
 	s.on("DELETE /v1/locks/nightly/holders/42", 200, forceReleaseResponse("web-0:30728", 8000))
-	out := invokeOn(t, s, ExitOK, "release", "--force", "nightly", "--token", "42", "--message", "stuck", "--data-dir", dir)
+	out := invokeOn(t, s, ExitOK, "force-release", "nightly", "--token", "42", "--message", "stuck", "--data-dir", dir)
 	mustContain(t, out.stdout, "sidelock is terminating job.sh of web-0; wait for it. Do not kill sidelock")
 	mustNotContain(t, out.stdout, "kill -9")
 }
@@ -126,20 +125,20 @@ func forceReleaseResponse(owner string, freeIn int) string {
 	return fmt.Sprintf(`{"name":"nightly","state":"force_released","owner":%q,"token":42,"free_in_ms":%d}`, owner, freeIn)
 }
 
-func TestRelease_StaleToken_ExitsWithOne(t *testing.T) {
+func TestForceRelease_StaleToken_ExitsWithOne(t *testing.T) {
 	s, dir := newAdminSidecar(t)
 	for _, token := range []string{"41", "42"} {
 		s.on("DELETE /v1/locks/nightly/holders/"+token, 412, `{"code":"stale_token","title":"Token is not current","status":412}`)
-		out := invokeOn(t, s, ExitFailed, "release", "--force", "nightly", "--token", token, "--message", "x", "--data-dir", dir)
+		out := invokeOn(t, s, ExitFailed, "force-release", "nightly", "--token", token, "--message", "x", "--data-dir", dir)
 		mustContain(t, out.stderr, "nothing was done: there is no such grant")
 	}
 }
 
-func TestRelease_AdminSocketUnreachable_GivesAdvice(t *testing.T) {
+func TestForceRelease_AdminSocketUnreachable_GivesAdvice(t *testing.T) {
 	s := newFakeSidecar(t)
 	dir := t.TempDir()
 	try := func() string {
-		return invokeOn(t, s, ExitFailed, "release", "--force", "nightly", "--data-dir", dir).stderr
+		return invokeOn(t, s, ExitFailed, "force-release", "nightly", "--data-dir", dir).stderr
 	}
 	mustContain(t, try(), dir+"/admin.sock", "no such file", "--data-dir")
 	if err := os.WriteFile(dir+"/admin.sock", nil, 0o600); err != nil {
@@ -179,9 +178,9 @@ func TestLocks_LongList_IsSummarized(t *testing.T) {
 		"66 waiting: 11 for web.11, 10 for web.10, 9 for web.9, 8 for web.8, 7 for web.7, 21 for others\n")
 }
 
-func TestRelease_ByPrefixAndOwner_ReleasesMatches(t *testing.T) {
+func TestForceRelease_ByPrefixAndOwner_ReleasesMatches(t *testing.T) {
 	s, dir := newSidecarWithManyLocks(t)
-	selected := []string{"release", "--force", "--prefix", "web.", "--owner", "web-1", "--data-dir", dir}
+	selected := []string{"force-release", "--prefix", "web.", "--owner", "web-1", "--data-dir", dir}
 	out := invokeOn(t, s, ExitUsage, selected...)
 	mustContain(t, out.stderr, "--message is required. This selects 13 grants:\n  web.0: held by web-1:70", "repeat the command with: --message")
 	for _, asked := range s.requests() {
@@ -192,11 +191,11 @@ func TestRelease_ByPrefixAndOwner_ReleasesMatches(t *testing.T) {
 	out = invokeOn(t, s, ExitOK, append(selected, "--message", "leaked")...)
 	wantText(t, out.stdout, "revoked 12 grants; free when the holder releases it, in 11s at the latest") // one of the 13 was already gone
 	mustContain(t, strings.Join(s.requests(), "\n"), "prefix=web.", "web.3/holders/103?message=leaked")
-	out = invokeOn(t, s, ExitFailed, "release", "--force", "--owner", "report", "--message", "leaked", "--data-dir", dir)
+	out = invokeOn(t, s, ExitFailed, "force-release", "--owner", "report", "--message", "leaked", "--data-dir", dir)
 	mustContain(t, out.stderr, "0 of 1 grants were revoked before an error: ")
-	out = invokeOn(t, s, ExitFailed, "release", "--force", "--owner", "nobody", "--message", "leaked", "--data-dir", dir)
+	out = invokeOn(t, s, ExitFailed, "force-release", "--owner", "nobody", "--message", "leaked", "--data-dir", dir)
 	mustContain(t, out.stderr, "nothing was done: there is no such grant")
-	for _, wrong := range [][]string{{"--owner", "a"}, {"--force", "--owner", "a", "nightly"}, {"--force", "--prefix", "a", "--token", "7"}, {}} {
-		invokeOn(t, s, ExitUsage, append([]string{"release"}, wrong...)...)
+	for _, wrong := range [][]string{{"--owner", "a", "nightly"}, {"--prefix", "a", "--token", "7"}, {}} {
+		invokeOn(t, s, ExitUsage, append([]string{"force-release"}, wrong...)...)
 	}
 }

@@ -14,25 +14,25 @@ import (
 	"github.com/sidelock/sidelock/lease"
 )
 
-// transferElectionLeaderCommand implements `sidelock transfer-leader NAME`.
-type transferElectionLeaderCommand struct {
+// transferCommand implements `sidelock transfer NAME`.
+type transferCommand struct {
 	nameArgument
 	To string `flag:"to" placeholder:"OWNER" help:"Owner of the standby that must take over. Default: the first responsive one in the queue."`
 	adminFlags
 }
 
-const transferLeaderHelp = betaHelp + `Transfer leadership to a standby, and wait until it has confirmed that it leads.
+const transferHelp = betaHelp + `Transfer leadership to a standby, and wait until it has confirmed that it leads.
 Standbys that are overdue or unreachable are skipped. If none is suitable, the
 leader is left alone. The leader has the rest of its lease to stop its work.
 
-Like release --force, this must run on a sidecar's machine as that sidecar's
+Like force-release, this must run on a sidecar's machine as that sidecar's
 user or root, or with an API key that has admin permission.`
 
 // transferHintDelay is how long a transfer may take before the command explains what it is waiting for.
 const transferHintDelay = 3 * time.Second
 
 // Run transfers the current leadership and waits until the successor has confirmed.
-func (t *transferElectionLeaderCommand) Run(ctx context.Context, inv *invocation) error {
+func (t *transferCommand) Run(ctx context.Context, inv *invocation) error {
 	// An empty value is probably an unset variable, and must not mean any standby.
 	if invalid := lease.ValidateOwner(t.To); invalid != nil && inv.flags.IsSet("to") {
 		return inv.flags.Errorf("to", "must be 1 to %d bytes of printable characters", lease.MaxOwnerLen)
@@ -74,7 +74,7 @@ func (t *transferElectionLeaderCommand) Run(ctx context.Context, inv *invocation
 
 // scheduleHint explains a slow transfer on standard error. Without a program behind it, a leader never resigns, and the
 // command would wait silently for its whole TTL. Nothing is printed after cancel has returned.
-func (t *transferElectionLeaderCommand) scheduleHint(inv *invocation, leader *api.Leader) (cancel func()) {
+func (t *transferCommand) scheduleHint(inv *invocation, leader *api.Leader) (cancel func()) {
 	server := t.serverURLs()[0]
 	if !strings.HasPrefix(server, "http") {
 		server = defaultServer

@@ -18,16 +18,16 @@ import (
 	"github.com/sidelock/sidelock/lease"
 )
 
-// leaseRetryTimeout is how long a `lease` command retries an outage. It is longer than for other commands, because a
+// lockRetryTimeout is how long a `lock` command retries an outage. It is longer than for other commands, because a
 // failed release leaves the lock held for its long TTL.
-const leaseRetryTimeout = time.Minute
+const lockRetryTimeout = time.Minute
 
-const leaseHelp = `Hold a lock across several processes, such as the steps of a CI job:
+const lockHelp = `Hold a lock across several processes, such as the steps of a CI job:
 
   file=${RUNNER_TEMP:?}/job-41.lease   # unique to the job, outside the checkout
-  token=$(sidelock lease acquire staging --file "$file" --ttl 30m) || exit
-  sidelock lease renew staging --file "$file" || exit
-  sidelock lease release staging --file "$file"
+  token=$(sidelock lock acquire staging --file "$file" --ttl 30m) || exit
+  sidelock lock renew staging --file "$file" || exit
+  sidelock lock release staging --file "$file"
 
 Nothing renews the lease in the background, and nothing stops your work when it
 expires. If the work is a single command, use sidelock run. Exit codes:
@@ -36,17 +36,17 @@ expires. If the work is a single command, use sidelock run. Exit codes:
   75   another client holds the lock
   76   the lock was lost`
 
-// leaseFlags holds the lock name and the flags that the `lease` commands share.
-type leaseFlags struct {
+// lockFlags holds the lock name and the flags that the `lock` commands share.
+type lockFlags struct {
 	nameArgument
 	File string `flag:"file" required:"" placeholder:"FILE" help:"File for the secret lease ID, which acquire creates and release deletes. Each job needs its own. Required."`
 	clientFlags
 }
 
-func (l *leaseFlags) lockPath() string { return "/v1/locks/" + url.PathEscape(l.Name) }
+func (l *lockFlags) lockPath() string { return "/v1/locks/" + url.PathEscape(l.Name) }
 
 // renewAndPrintToken restarts the TTL and prints the fencing token.
-func (l *leaseFlags) renewAndPrintToken(ctx context.Context, inv *invocation, cl *client.Client, id string) error {
+func (l *lockFlags) renewAndPrintToken(ctx context.Context, inv *invocation, cl *client.Client, id string) error {
 	var grant api.LockGrant
 	sentAt := time.Now()
 	if err := cl.Do(ctx, http.MethodPut, l.lockPath(), url.Values{"lease": {id}}, &grant); err != nil {
@@ -59,17 +59,17 @@ func (l *leaseFlags) renewAndPrintToken(ctx context.Context, inv *invocation, cl
 	return nil
 }
 
-// acquireLeaseCommand implements `sidelock lease acquire NAME`.
-type acquireLeaseCommand struct {
+// acquireLockCommand implements `sidelock lock acquire NAME`.
+type acquireLockCommand struct {
 	TTL   time.Duration `flag:"ttl" required:"" placeholder:"TIME" help:"Time after which the lock expires unless it is renewed, up to 24h. Required."`
 	Wait  time.Duration `flag:"wait" placeholder:"TIME" help:"Maximum time to wait for the lock. Default: do not wait."`
 	Owner string        `flag:"owner" placeholder:"TEXT" help:"Owner name shown to other clients. Default: host name."`
-	leaseFlags
+	lockFlags
 }
 
 // Run stores a new lease ID before it sends the request, so that a grant whose response is lost can be released. It
 // keeps the file unless the lock was certainly not granted.
-func (a *acquireLeaseCommand) Run(ctx context.Context, inv *invocation) error {
+func (a *acquireLockCommand) Run(ctx context.Context, inv *invocation) error {
 	if err := errors.Join(
 		flags.CheckRange(inv.flags, "ttl", a.TTL, lease.MinTTL, lease.MaxTTL),
 		flags.CheckRange(inv.flags, "wait", a.Wait, 0, lease.MaxWait),
@@ -82,12 +82,12 @@ func (a *acquireLeaseCommand) Run(ctx context.Context, inv *invocation) error {
 	return a.acquire(ctx, progress, a.Wait)
 }
 
-// holderPollInterval is the time before each attempt of a waiting `lease acquire` to find out who holds the lock.
+// holderPollInterval is the time before each attempt of a waiting `lock acquire` to find out who holds the lock.
 const holderPollInterval = time.Second
 
 // reportHolder prints who holds the lock once it has a queue, unless stop is called first. It polls in the background,
 // because the acquire request gets no response while it is queued.
-func (a *acquireLeaseCommand) reportHolder(ctx context.Context, p *progressReporter, cl *client.Client) (stop func()) {
+func (a *acquireLockCommand) reportHolder(ctx context.Context, p *progressReporter, cl *client.Client) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -112,9 +112,9 @@ func (a *acquireLeaseCommand) reportHolder(ctx context.Context, p *progressRepor
 
 // acquire requests the lock with a new lease ID. It starts over if that lease expires in the queue, which happens when
 // the sidecar is down for longer than [lease.WaiterTTL].
-func (a *acquireLeaseCommand) acquire(ctx context.Context, progress *progressReporter, wait time.Duration) error {
+func (a *acquireLockCommand) acquire(ctx context.Context, progress *progressReporter, wait time.Duration) error {
 	inv, deadline := progress.invocation, time.Now().Add(wait)
-	cl, err := a.retryingClient(progress, client.WithRetryTimeout(max(wait, leaseRetryTimeout)))
+	cl, err := a.retryingClient(progress, client.WithRetryTimeout(max(wait, lockRetryTimeout)))
 	if err != nil {
 		return err
 	}
@@ -145,15 +145,15 @@ func (a *acquireLeaseCommand) acquire(ctx context.Context, progress *progressRep
 	} else if !errors.Is(err, client.ErrOutcomeUnknown) && !errors.Is(err, client.ErrUnexpectedResponse) {
 		return a.explainError(inv, errors.Join(err, os.Remove(a.File)), "the lock was not acquired")
 	}
-	return a.explainError(inv, err, "do not start the work, and run `sidelock lease release` with the same file")
+	return a.explainError(inv, err, "do not start the work, and run `sidelock lock release` with the same file")
 }
 
-// renewLeaseCommand implements `sidelock lease renew NAME`.
-type renewLeaseCommand struct{ leaseFlags }
+// renewLockCommand implements `sidelock lock renew NAME`.
+type renewLockCommand struct{ lockFlags }
 
 // Run renews the lease. It never acquires the lock, so success means that the lock has been held without interruption.
-func (r *renewLeaseCommand) Run(ctx context.Context, inv *invocation) error {
-	cl, err := r.newClient(inv, client.WithRetryTimeout(leaseRetryTimeout))
+func (r *renewLockCommand) Run(ctx context.Context, inv *invocation) error {
+	cl, err := r.newClient(inv, client.WithRetryTimeout(lockRetryTimeout))
 	if err != nil {
 		return err
 	}
@@ -163,17 +163,17 @@ func (r *renewLeaseCommand) Run(ctx context.Context, inv *invocation) error {
 	}
 	if releasing {
 		return &exitError{code: ExitLockLost,
-			message: "an earlier release may still take effect; stop the work, and repeat `sidelock lease release`"}
+			message: "an earlier release may still take effect; stop the work, and repeat `sidelock lock release`"}
 	}
 	return r.explainError(inv, r.renewAndPrintToken(ctx, inv, cl, id), "do not continue the work")
 }
 
-// releaseLeaseCommand implements `sidelock lease release NAME`.
-type releaseLeaseCommand struct{ leaseFlags }
+// releaseLockCommand implements `sidelock lock release NAME`.
+type releaseLockCommand struct{ lockFlags }
 
 // Run releases the lock, and deletes the file once the lease has certainly ended.
-func (r *releaseLeaseCommand) Run(ctx context.Context, inv *invocation) error {
-	cl, err := r.newClient(inv, client.WithRetryTimeout(leaseRetryTimeout))
+func (r *releaseLockCommand) Run(ctx context.Context, inv *invocation) error {
+	cl, err := r.newClient(inv, client.WithRetryTimeout(lockRetryTimeout))
 	if err != nil {
 		return err
 	}
@@ -195,7 +195,7 @@ func (r *releaseLeaseCommand) Run(ctx context.Context, inv *invocation) error {
 }
 
 // explainError adds an exit code and the consequence for the user to the error of a request. It returns nil if err is nil.
-func (l *leaseFlags) explainError(inv *invocation, err error, consequence string) error {
+func (l *lockFlags) explainError(inv *invocation, err error, consequence string) error {
 	if err == nil {
 		return nil
 	}

@@ -11,17 +11,17 @@ import (
 	"github.com/sidelock/sidelock/client"
 )
 
-// removeCommand implements `sidelock remove MEMBER`.
-type removeCommand struct {
+// removeMemberCommand implements `sidelock member remove MEMBER`.
+type removeMemberCommand struct {
 	nameArgument // name or ID
 	adminFlags
 }
 
-const removeHelp = `Remove a permanently lost member from the cluster. MEMBER is its name or ID, as
-shown by sidelock members.`
+const removeMemberHelp = `Remove a permanently lost member from the cluster. MEMBER is its name or ID, as
+shown by sidelock member list.`
 
 // Run looks up the member and removes it. The cluster rejects a removal that would lose quorum.
-func (r *removeCommand) Run(ctx context.Context, inv *invocation) error {
+func (r *removeMemberCommand) Run(ctx context.Context, inv *invocation) error {
 	cl, err := r.adminClient(ctx, inv)
 	if err != nil {
 		return err
@@ -32,13 +32,13 @@ func (r *removeCommand) Run(ctx context.Context, inv *invocation) error {
 	}
 	found := slices.DeleteFunc(cluster.Members, func(m api.Member) bool { return m.ID != r.Name && m.Name != r.Name })
 	if len(found) != 1 {
-		return fmt.Errorf("nothing was done: the cluster has %s named %s; `sidelock members` shows names and IDs",
+		return fmt.Errorf("nothing was done: the cluster has %s named %s; `sidelock member list` shows names and IDs",
 			display.Count(len(found), "member"), r.Name)
 	}
 	_, err = cl.RemoveMember(ctx, found[0].ID)
 	switch {
 	case errors.Is(err, client.ErrOutcomeUnknown):
-		return unknownOutcomeError("%s; `sidelock members` shows whether it was removed", errorText(err))
+		return unknownOutcomeError("%s; `sidelock member list` shows whether it was removed", errorText(err))
 	case err != nil:
 		return errors.New("nothing was done: " + inv.describeError(err))
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
-// TestCLI_MembersAndRemove_ManageRealCluster runs the members and remove commands against a real cluster.
-func TestCLI_MembersAndRemove_ManageRealCluster(t *testing.T) {
+// TestCLI_MemberListAndRemove_ManageRealCluster runs the member commands against a real cluster.
+func TestCLI_MemberListAndRemove_ManageRealCluster(t *testing.T) {
 	parallel(t)
 	g := testcluster.Start(t, 3, "--non-voters", "0", "--zone", "here", testcluster.StableLeaderFlag)
 	leader := g.Leader()
@@ -25,10 +25,10 @@ func TestCLI_MembersAndRemove_ManageRealCluster(t *testing.T) {
 			}
 		}
 	}
-	want(stays.Run("members", "--server", stays.API), 0, "voter, Raft leader", "here", lost.Peer)
+	want(stays.Run("member", "list", "--server", stays.API), 0, "voter, Raft leader", "here", lost.Peer)
 	remove := func(who string) testcluster.CommandResult {
 		t.Helper()
-		return stays.Run("remove", who, "--data-dir", stays.Dir)
+		return stays.Run("member", "remove", who, "--data-dir", stays.Dir)
 	}
 	want(remove("nobody"), 1, "0 members named nobody")
 	lost.Kill()

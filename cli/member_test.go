@@ -22,11 +22,11 @@ const (
 	leaderOne           = `{"name":"n1","id":"n_aaaa","address":"10.0.0.1:5626"}`
 )
 
-func TestMembers_SortedByRole(t *testing.T) {
+func TestMemberList_SortedByRole(t *testing.T) {
 	s := newFakeSidecar(t)
 	response := clusterJSON(leaderOne, "0", proxyMember, nonVoterMember, voterDown, voterTwo, voterOne)
 	s.on("GET /v1/cluster", 200, response)
-	wantText(t, invokeOn(t, s, ExitOK, "members").stdout, `
+	wantText(t, invokeOn(t, s, ExitOK, "member", "list").stdout, `
 		NAME  ID      ROLE                ZONE  HEALTHY  LAST CONTACT  VERSION  ADDRESS
 		n1    n_aaaa  voter, Raft leader  a     yes      now           1.0.0    10.0.0.1:5626
 		n2    n_bbbb  voter               b     yes      4ms ago       1.0.0    10.0.0.2:5626
@@ -34,12 +34,12 @@ func TestMembers_SortedByRole(t *testing.T) {
 		n4    n_dddd  non-voter           c     yes      4ms ago       1.1.0    10.0.0.4:5626
 		a1    n_eeee  proxy               -     yes      9ms ago       1.1.0    10.0.0.5:5626
 	`)
-	if got := invokeOn(t, s, ExitOK, "members", "--output", "json").stdout; !sameJSON(t, got, response) {
+	if got := invokeOn(t, s, ExitOK, "member", "list", "--output", "json").stdout; !sameJSON(t, got, response) {
 		t.Errorf("%s", got)
 	}
 	s.on("GET /v1/cluster", 200,
 		`{"id":null,"members":[],"raft_leader":null,"term":0,"commit_index":0,"applied_index":0,"failure_tolerance":-1,"feature_level":0}`)
-	mustContain(t, invokeOn(t, s, ExitOK, "members").stdout, "no known members")
+	mustContain(t, invokeOn(t, s, ExitOK, "member", "list").stdout, "no known members")
 }
 
 // fakeCluster serves the cluster endpoints on an admin socket in a data directory.
@@ -97,10 +97,10 @@ func (fc *fakeCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 func (fc *fakeCluster) remove(t *testing.T, args ...string) invocationResult {
 	t.Helper()
-	return invoke(t, nil, append([]string{"remove", "--data-dir", fc.dir}, args...)...)
+	return invoke(t, nil, append([]string{"member", "remove", "--data-dir", fc.dir}, args...)...)
 }
 
-func TestRemove_NameMustMatchExactlyOneMember(t *testing.T) {
+func TestMemberRemove_NameMustMatchExactlyOneMember(t *testing.T) {
 	for _, word := range []string{"n3", "n_cccc"} {
 		g := newFakeCluster(t, voterOne, voterTwo, voterDown)
 		out := g.remove(t, word)
@@ -119,7 +119,7 @@ func TestRemove_NameMustMatchExactlyOneMember(t *testing.T) {
 	}
 }
 
-func TestRemove_RejectedOrUnknown_ExplainsOutcome(t *testing.T) {
+func TestMemberRemove_RejectedOrUnknown_ExplainsOutcome(t *testing.T) {
 	t.Parallel()
 	g := newFakeCluster(t, voterOne, voterTwo, voterDown)
 	reject := func(status int, code string) string {
@@ -134,7 +134,7 @@ func TestRemove_RejectedOrUnknown_ExplainsOutcome(t *testing.T) {
 	mustContain(t, reject(409, "would_lose_quorum"), "nothing was done", "would_lose_quorum", "bring others back first")
 	unknown := func(out string) {
 		t.Helper()
-		mustContain(t, out, "`sidelock members` shows whether it was removed")
+		mustContain(t, out, "`sidelock member list` shows whether it was removed")
 		if strings.Contains(out, "nothing was done") {
 			t.Errorf("the outcome is unknown, but the error claims that nothing was done: %s", out)
 		}
@@ -142,7 +142,7 @@ func TestRemove_RejectedOrUnknown_ExplainsOutcome(t *testing.T) {
 	unknown(reject(504, "outcome_unknown"))
 	g.dropConn = true
 	unknown(g.remove(t, "n2").stderr)
-	mustContain(t, invoke(t, nil, "remove", "n2", "--data-dir", t.TempDir()).stderr,
+	mustContain(t, invoke(t, nil, "member", "remove", "n2", "--data-dir", t.TempDir()).stderr,
 		"admin.sock: ", "--data-dir")
 }
 
@@ -158,7 +158,7 @@ func TestProxy_HealthUnknown_IsNotShownAsDown(t *testing.T) {
 	proxy := strings.NewReplacer(`"a1"`, `"n1"`, `"healthy":true`, `"healthy":null`).Replace(proxyMember)
 	s.on("GET /v1/cluster", 200, clusterJSON("null", "-1", proxy, voterDown))
 	s.on("GET /v1/locks/nightly", 200, nightlyHeld)
-	wantText(t, invokeOn(t, s, ExitOK, "members").stdout, `
+	wantText(t, invokeOn(t, s, ExitOK, "member", "list").stdout, `
 		NAME  ID      ROLE   ZONE  HEALTHY  LAST CONTACT  VERSION  ADDRESS
 		n3    n_cccc  voter  -     no       4m ago        1.0.0    10.0.0.3:5626
 		n1    n_eeee  proxy  -     unknown  9ms ago       1.1.0    10.0.0.5:5626

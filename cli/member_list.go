@@ -9,14 +9,14 @@ import (
 	"github.com/sidelock/sidelock/cli/internal/display"
 )
 
-// membersCommand implements `sidelock members`.
-type membersCommand struct {
+// listMembersCommand implements `sidelock member list`.
+type listMembersCommand struct {
 	clientFlags
 	outputFlag
 }
 
 // Run prints the cluster's nodes as last seen by the sidecar at --server.
-func (m *membersCommand) Run(ctx context.Context, inv *invocation) error {
+func (m *listMembersCommand) Run(ctx context.Context, inv *invocation) error {
 	cl, err := m.newOneShotClient(inv)
 	if err != nil {
 		return err
