@@ -71,7 +71,8 @@ func startCluster(ctx context.Context, n int, timing string, extraFlags ...strin
 			return nil, errors.Join(err, os.RemoveAll(dir))
 		}
 	}
-	cl.commonFlags = []string{bin, "serve", "--raft-timing", timing, "--max-leases", "1000000", "--max-state-mib", "1024",
+	cl.commonFlags = []string{bin, "serve", "--raft-timing", timing,
+		"--initial-max-leases", "1000000", "--initial-max-state-mib", "1024",
 		"--log-level", "warn"}
 	cl.commonFlags = append(cl.commonFlags, extraFlags...)
 	if n > 1 {

@@ -13,7 +13,7 @@ func TestLimits_ChangesGivenLimitsAndPrintsAll(t *testing.T) {
 	response := `{"max_leases":200000,"max_state_mib":32,"min_ttl_ms":1500}`
 	s.on("PUT /v1/cluster/limits", 200, response)
 	// The environment variables for `serve` must not change the limits.
-	env := []string{"SIDELOCK_MAX_LEASES=100", "SIDELOCK_MAX_STATE_MIB=1"}
+	env := []string{"SIDELOCK_INITIAL_MAX_LEASES=100", "SIDELOCK_INITIAL_MAX_STATE_MIB=1"}
 	limits := func(args ...string) invocationResult {
 		return invoke(t, env, append([]string{"limits", "--data-dir", dir}, args...)...)
 	}

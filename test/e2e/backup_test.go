@@ -119,7 +119,7 @@ func TestRestore_IntoOtherClusterInUse_DoesNotSkipItsRound(t *testing.T) {
 
 func TestRestore_InvalidThenInterrupted_CanBeRepeated(t *testing.T) {
 	parallel(t)
-	n := testcluster.Start(t, 1, "--max-state-mib", "1").Nodes[0]
+	n := testcluster.Start(t, 1, "--initial-max-state-mib", "1").Nodes[0]
 	file, lastToken := filepath.Join(t.TempDir(), "backup"), uint64(time.Now().AddDate(1, 0, 0).UnixMicro())
 	runAgainst(t, n, []string{"backup", file}, 0, "saved 0 values", "the backup is empty")
 	runAgainst(t, n, []string{"backup"}, 0, "the backup is empty")

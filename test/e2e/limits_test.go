@@ -13,7 +13,7 @@ import (
 // TTLs remain valid, and restarted nodes use the replicated limits instead of their own flags.
 func TestLimits_ChangedViaFollower_SurviveRestart(t *testing.T) {
 	parallel(t)
-	g := testcluster.Start(t, 3, "--max-leases", "500")
+	g := testcluster.Start(t, 3, "--initial-max-leases", "500")
 	follower := g.NodesExcept(g.Leader())[0]
 	want := func(says string, args ...string) {
 		t.Helper()
