@@ -14,7 +14,7 @@ type sidelockReplica struct {
 }
 
 func (r *sidelockReplica) campaign(ctx context.Context, value string) (err error) {
-	r.leadership, err = r.client.Campaign(ctx, electionName, value, sidelock.LeaseOptions{})
+	r.leadership, err = r.client.Campaign(ctx, electionName, value, sidelock.HoldOptions{})
 	return err
 }
 

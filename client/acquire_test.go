@@ -302,7 +302,7 @@ func TestLock_TimeoutInUnaryMode_NamesHolder(t *testing.T) {
 			ctx, cancel := context.WithTimeout(background, 75*time.Second)
 			defer cancel()
 			a := startAcquire(func(context.Context) (*Lock, error) {
-				return s.newClient().LockAll(ctx, tc.names, LeaseOptions{})
+				return s.newClient().LockAll(ctx, tc.names, HoldOptions{})
 			})
 			deadline, _ := ctx.Deadline()
 			var req *fakesidecar.Request
@@ -493,7 +493,7 @@ func TestDuration_WithoutUnit_ErrorSuggestsSeconds(t *testing.T) {
 				_, err := c.TryLock(background, "a", LockOptions{Round: RoundOptions{NextRunIn: 60}})
 				return err
 			},
-			"the TTL of a campaign": func() error { _, err := c.Campaign(background, "a", "", LeaseOptions{TTL: 60}); return err },
+			"the TTL of a campaign": func() error { _, err := c.Campaign(background, "a", "", HoldOptions{TTL: 60}); return err },
 			"WithRetryTimeout":      func() error { _, err := New("", WithRetryTimeout(60)); return err },
 		} {
 			if err := ask(); err == nil || !strings.Contains(err.Error(), " is 60ns; did you mean 60*time.Second?") {

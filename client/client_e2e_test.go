@@ -313,7 +313,7 @@ func TestCampaign_LeaderResigns_StandbyTakesOver(t *testing.T) {
 		}
 	}
 	first, err := newNodeClient(t, g.Nodes[0]).Campaign(ctx, "scheduler", "one",
-		LeaseOptions{TTL: longTTL, Owner: "web-0"})
+		HoldOptions{TTL: longTTL, Owner: "web-0"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -323,7 +323,7 @@ func TestCampaign_LeaderResigns_StandbyTakesOver(t *testing.T) {
 	second := newNodeClient(t, g.Nodes[1])
 	wg.Go(func() {
 		l, err := second.Campaign(ctx, "scheduler", "two",
-			LeaseOptions{TTL: longTTL, Owner: "web-1", OnQueued: func(p int) { standby <- p }})
+			HoldOptions{TTL: longTTL, Owner: "web-1", OnQueued: func(p int) { standby <- p }})
 		if err != nil {
 			t.Error(err)
 		}
@@ -431,7 +431,7 @@ func TestLockAll_OppositeOrder_NeverDeadlocks(t *testing.T) {
 		wg.Go(func() {
 			for range 20 {
 				ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
-				l, err := c.LockAll(ctx, names, LeaseOptions{TTL: longTTL})
+				l, err := c.LockAll(ctx, names, HoldOptions{TTL: longTTL})
 				cancel()
 				if err != nil {
 					t.Error(err)
@@ -449,7 +449,7 @@ func TestLockAll_OppositeOrder_NeverDeadlocks(t *testing.T) {
 	wg.Wait()
 	c := newNodeClient(t, g.Nodes[0])
 	l := mustHold(t, c, "b", LockOptions{TTL: longTTL})
-	if _, err := c.TryLockAll(t.Context(), []string{"a", "b"}, LeaseOptions{}); !errors.Is(err, ErrHeld) {
+	if _, err := c.TryLockAll(t.Context(), []string{"a", "b"}, HoldOptions{}); !errors.Is(err, ErrHeld) {
 		t.Errorf("without waiting: %v", err)
 	}
 	mustRelease(t, l)

@@ -68,7 +68,7 @@ func TestClienttest_RespondsLikeRealSidecar(t *testing.T) {
 	compare("duplicate name", lockAllScenario("a", "b", "a"))
 	compare("newline in candidate value", campaignScenario("web-0\n", 0))
 	compare("newline in changed candidate value", func(t *testing.T, c *client.Client) error {
-		l, err := c.Campaign(t.Context(), t.Name(), "", client.LeaseOptions{TTL: time.Hour})
+		l, err := c.Campaign(t.Context(), t.Name(), "", client.HoldOptions{TTL: time.Hour})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -149,7 +149,7 @@ func lockAllScenario(suffixes ...string) parityScenario {
 		for _, suffix := range suffixes {
 			names = append(names, t.Name()+suffix)
 		}
-		l, err := c.TryLockAll(t.Context(), names, client.LeaseOptions{})
+		l, err := c.TryLockAll(t.Context(), names, client.HoldOptions{})
 		if err == nil {
 			_ = l.Release(t.Context())
 		}
@@ -161,7 +161,7 @@ func campaignScenario(value string, priority int) parityScenario {
 	return func(t *testing.T, c *client.Client) error {
 		ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 		defer cancel()
-		l, err := c.Campaign(ctx, t.Name(), value, client.LeaseOptions{Priority: priority})
+		l, err := c.Campaign(ctx, t.Name(), value, client.HoldOptions{Priority: priority})
 		if err == nil {
 			_ = l.Release(t.Context())
 		}

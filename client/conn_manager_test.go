@@ -99,7 +99,7 @@ func TestLock_SidecarOverloadedOnResume_IsRenewed(t *testing.T) {
 		runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 			f := &grantingSidecar{t: t}
 			c := f.newClient(s)
-			l, err := c.LockAll(t.Context(), names, LeaseOptions{TTL: 15 * time.Second})
+			l, err := c.LockAll(t.Context(), names, HoldOptions{TTL: 15 * time.Second})
 			if err != nil {
 				t.Fatal(err)
 			}

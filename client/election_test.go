@@ -12,7 +12,7 @@ import (
 )
 
 // winElection wins an election and returns its first stream.
-func (s *fakeSidecar) winElection(c *Client, o LeaseOptions) (*Leadership, *fakesidecar.Request) {
+func (s *fakeSidecar) winElection(c *Client, o HoldOptions) (*Leadership, *fakesidecar.Request) {
 	s.T.Helper()
 	won := make(chan *Leadership, 1)
 	go func() {
@@ -34,7 +34,7 @@ func (s *fakeSidecar) winElection(c *Client, o LeaseOptions) (*Leadership, *fake
 func TestCampaign_BlocksUntilElected(t *testing.T) {
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		var positions []int
-		l, stream := s.winElection(s.newClient(), LeaseOptions{TTL: 15 * time.Second,
+		l, stream := s.winElection(s.newClient(), HoldOptions{TTL: 15 * time.Second,
 			OnQueued: func(p int) { positions = append(positions, p) }})
 		if f := stream.Form; f.Get("value") != "10.0.0.1:80" || f.Has("wait") {
 			t.Errorf("asked with %v", f)
@@ -54,7 +54,7 @@ func TestCampaign_BlocksUntilElected(t *testing.T) {
 
 func TestCampaign_Resumed_DoesNotResetValue(t *testing.T) {
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
-		l, stream := s.winElection(s.newClient(), LeaseOptions{})
+		l, stream := s.winElection(s.newClient(), HoldOptions{})
 		done := make(chan error, 1)
 		go func() { done <- l.SetValue(background, "10.0.0.2:80") }()
 		put := s.Expect("PUT /v1/elections/scheduler")
@@ -82,7 +82,7 @@ func TestCampaign_Resumed_DoesNotResetValue(t *testing.T) {
 
 func TestSetValue_Empty_IsSent(t *testing.T) {
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
-		l, _ := s.winElection(s.newClient(), LeaseOptions{})
+		l, _ := s.winElection(s.newClient(), HoldOptions{})
 		go func() { _ = l.SetValue(background, "") }()
 		if put := s.Expect("PUT /v1/elections/scheduler"); !put.Form.Has("value") {
 			t.Errorf("set with %v", put.Form)
@@ -94,7 +94,7 @@ func TestSetValue_Empty_IsSent(t *testing.T) {
 
 func TestSetValue_LeadershipLost_StopsRetrying(t *testing.T) {
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
-		l, stream := s.winElection(s.newClient(), LeaseOptions{})
+		l, stream := s.winElection(s.newClient(), HoldOptions{})
 		done := make(chan error, 1)
 		go func() { done <- l.SetValue(background, "x") }()
 		s.Expect("PUT /v1/elections/scheduler").Reject(503, "no_leader")
@@ -118,7 +118,7 @@ func TestSetValue_LeadershipLost_StopsRetrying(t *testing.T) {
 // Without the release, the successor would have to wait for the deadline.
 func TestCampaign_TransferredWhileDisconnected_ResignsAfterWork(t *testing.T) {
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
-		l, stream := s.winElection(s.newClient(), LeaseOptions{})
+		l, stream := s.winElection(s.newClient(), HoldOptions{})
 		stream.Abort()
 		s.Expect("POST /v1/elections/scheduler/hold").Reject(410, "lease_ended", `"reason":"transferred"`)
 		<-l.Context().Done()

@@ -129,7 +129,7 @@ func ExampleClient_Campaign() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	leadership, err := c.Campaign(ctx, "scheduler", "10.0.0.1:8080", client.LeaseOptions{Owner: "web-0"})
+	leadership, err := c.Campaign(ctx, "scheduler", "10.0.0.1:8080", client.HoldOptions{Owner: "web-0"})
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -241,14 +241,14 @@ func TestElection_LateDisconnectAfterSilentHold_OnlyOneLeader(t *testing.T) {
 				first, second, third := followers[0], followers[1], tc.leader()
 				c, route := tc.newRemoteClient("192.0.2.1", first)
 				rival, _ := tc.newRemoteClient("192.0.2.2", third)
-				leader, err := c.Campaign(ctx, "e", "", sidelock.LeaseOptions{MaxSilence: maxSilence})
+				leader, err := c.Campaign(ctx, "e", "", sidelock.HoldOptions{MaxSilence: maxSilence})
 				if err != nil {
 					tc.t.Fatal(err)
 				}
 				done := make(chan struct{})
 				go func() {
 					defer close(done)
-					next, err := rival.Campaign(ctx, "e", "", sidelock.LeaseOptions{})
+					next, err := rival.Campaign(ctx, "e", "", sidelock.HoldOptions{})
 					if err != nil {
 						return
 					}
@@ -305,7 +305,7 @@ func TestElection_OvertakenAcquireDisconnects_OnlyOneLeader(t *testing.T) {
 		first, second := followers[0], followers[1]
 		c, route := tc.newRemoteClient(address, first)
 
-		other, err := c.Campaign(ctx, "other", "", sidelock.LeaseOptions{}) // opens the first pipeline
+		other, err := c.Campaign(ctx, "other", "", sidelock.HoldOptions{}) // opens the first pipeline
 		if err != nil {
 			tc.t.Fatal(err)
 		}
@@ -316,7 +316,7 @@ func TestElection_OvertakenAcquireDisconnects_OnlyOneLeader(t *testing.T) {
 		tc.net.Delay(address, first.name, 8*time.Second)
 		tc.net.Cut(first.name, address)
 		route.sidecar.Store(second)
-		leader, err := c.Campaign(ctx, "e", "", sidelock.LeaseOptions{TTL: 30 * time.Second})
+		leader, err := c.Campaign(ctx, "e", "", sidelock.HoldOptions{TTL: 30 * time.Second})
 		if err != nil {
 			tc.t.Fatal(err)
 		}
@@ -333,7 +333,7 @@ func TestElection_OvertakenAcquireDisconnects_OnlyOneLeader(t *testing.T) {
 		})
 
 		rival, _ := tc.newRemoteClient("192.0.2.2", tc.leader())
-		next, err := rival.Campaign(ctx, "e", "", sidelock.LeaseOptions{})
+		next, err := rival.Campaign(ctx, "e", "", sidelock.HoldOptions{})
 		if err != nil {
 			tc.t.Fatal(err)
 		}
@@ -418,7 +418,7 @@ func runTransferTest(t *testing.T, f func(*transferTest)) {
 		x.admin = admin.New(x.newClient("operator", tc.leader()))
 		c := x.newClient("old", tc.leader())
 		var err error
-		if x.old, err = c.Campaign(ctx, "boss", "", sidelock.LeaseOptions{Priority: sidelock.MaxPriority}); err != nil {
+		if x.old, err = c.Campaign(ctx, "boss", "", sidelock.HoldOptions{Priority: sidelock.MaxPriority}); err != nil {
 			x.t.Fatal(err)
 		}
 		x.programs.Go(func() {
@@ -452,7 +452,7 @@ func (tt *transferTest) newClient(name string, sidecar *testHost) *sidelock.Clie
 
 // lead campaigns once, and leads until the test is over.
 func (tt *transferTest) lead(c *sidelock.Client, election, owner string, priority int) {
-	if l, err := c.Campaign(tt.ctx, election, "", sidelock.LeaseOptions{TTL: 2 * time.Minute, Priority: priority}); err == nil {
+	if l, err := c.Campaign(tt.ctx, election, "", sidelock.HoldOptions{TTL: 2 * time.Minute, Priority: priority}); err == nil {
 		tt.leaders <- owner
 		<-tt.ctx.Done()
 		_ = l.Release(tt.ctx)
@@ -545,7 +545,7 @@ func TestElectionTransfer_StandbyOnLiveNode_IsChosenThroughAnyNode(t *testing.T)
 
 // startQuickElection starts the election "quick" with the given standbys, and returns its leader for the test to release.
 func (tt *transferTest) startQuickElection(standbys ...string) *sidelock.Leadership {
-	first, err := tt.newClient("first", tt.leader()).Campaign(tt.ctx, "quick", "", sidelock.LeaseOptions{})
+	first, err := tt.newClient("first", tt.leader()).Campaign(tt.ctx, "quick", "", sidelock.HoldOptions{})
 	if err != nil {
 		tt.t.Fatal(err)
 	}

@@ -201,7 +201,7 @@ func TestSidecar_MultiLockAndLimits_MatchRealCluster(t *testing.T) {
 		if err != nil || len(state.Holders) != 2 {
 			t.Errorf("%+v, %v", state, err)
 		}
-		both, err := c.LockAll(t.Context(), []string{"a", "b"}, client.LeaseOptions{})
+		both, err := c.LockAll(t.Context(), []string{"a", "b"}, client.HoldOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -270,7 +270,7 @@ func TestSidecar_RoundWithSchedule_DetectsConflicts(t *testing.T) {
 func TestSidecar_Election_IsObserved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := clienttest.New(t)
-		leader, err := s.Client().Campaign(t.Context(), "mailer", "one", client.LeaseOptions{})
+		leader, err := s.Client().Campaign(t.Context(), "mailer", "one", client.HoldOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -403,13 +403,13 @@ func TestSidecar_Election_HonorsPrioritiesAndTransfers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := clienttest.New(t)
 		c, elected := s.Client(), make(chan string)
-		first, err := c.Campaign(t.Context(), "boss", "", client.LeaseOptions{})
+		first, err := c.Campaign(t.Context(), "boss", "", client.HoldOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		for priority, owner := range []string{"chosen", "low", "high"} {
 			go func() {
-				l, err := c.Campaign(t.Context(), "boss", "", client.LeaseOptions{Owner: owner, Priority: priority})
+				l, err := c.Campaign(t.Context(), "boss", "", client.HoldOptions{Owner: owner, Priority: priority})
 				if elected <- owner; err != nil || l.Release(t.Context()) != nil {
 					t.Errorf("%s: %v", owner, err)
 				}
@@ -426,7 +426,7 @@ func TestSidecar_Election_HonorsPrioritiesAndTransfers(t *testing.T) {
 			t.Errorf("elected %s", order)
 		}
 		synctest.Wait()
-		if _, err := c.LockAll(t.Context(), []string{"a", "b"}, client.LeaseOptions{Priority: 1}); !errors.Is(err, client.ErrInvalid) {
+		if _, err := c.LockAll(t.Context(), []string{"a", "b"}, client.HoldOptions{Priority: 1}); !errors.Is(err, client.ErrInvalid) {
 			t.Errorf("locks with a priority: %v", err)
 		}
 	})

@@ -69,7 +69,7 @@ func TestSidecar_SilentLeader_IsReplacedAfterTTL(t *testing.T) {
 		fmt.Fprintln(frozen, `{"id":1,"op":"hold","kind":"election","name":"boss","lease":"frozen","ttl":"5s"}`)
 		synctest.Wait()
 		start := time.Now()
-		l, err := s.Client().Campaign(t.Context(), "boss", "", client.LeaseOptions{TTL: time.Second})
+		l, err := s.Client().Campaign(t.Context(), "boss", "", client.HoldOptions{TTL: time.Second})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -1,7 +1,7 @@
 // Package elector runs a leader election in the background, so that a scheduler can check whether this program should
 // run its jobs.
 //
-//	e, err := elector.Start(c, "reports", "", client.LeaseOptions{Grace: time.Second})
+//	e, err := elector.Start(c, "reports", "", client.HoldOptions{Grace: time.Second})
 //	…
 //	defer e.Release(context.Background())
 //	if e.IsLeader(ctx) == nil {
@@ -50,7 +50,7 @@ var errNotElected = errors.New("not elected yet")
 // not wait for a sidecar, and returns an error only if the parameters are invalid.
 //
 // If o.MaxHold is set, the Elector resigns one grace period after it has led for that long, and campaigns again.
-func Start(c *client.Client, election, value string, o client.LeaseOptions) (*Elector, error) {
+func Start(c *client.Client, election, value string, o client.HoldOptions) (*Elector, error) {
 	o.Grace = cmp.Or(o.Grace, max(50*time.Millisecond, cmp.Or(o.TTL, 15*time.Second)/50))
 	ctx, stop := context.WithCancel(context.Background())
 	e := &Elector{
@@ -76,7 +76,7 @@ func Start(c *client.Client, election, value string, o client.LeaseOptions) (*El
 // correct during an outage. The context is ignored.
 //
 // A nil result guarantees that no other program becomes the leader for at least the grace period,
-// [client.LeaseOptions].Grace. A job that finishes within that time never runs on two machines concurrently, unless
+// [client.HoldOptions].Grace. A job that finishes within that time never runs on two machines concurrently, unless
 // its process is paused. A longer job must run under the context of [Elector.Leadership], which is canceled when the
 // leadership is lost.
 func (e *Elector) IsLeader(context.Context) error {

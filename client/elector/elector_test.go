@@ -19,7 +19,7 @@ const (
 
 var background = context.Background()
 
-func startElector(t *testing.T, s *fakesidecar.Sidecar, o client.LeaseOptions) *Elector {
+func startElector(t *testing.T, s *fakesidecar.Sidecar, o client.HoldOptions) *Elector {
 	t.Helper()
 	e, err := Start(unaryclient.New(s), "scheduler", "10.0.0.1:80", o)
 	if err != nil {
@@ -29,7 +29,7 @@ func startElector(t *testing.T, s *fakesidecar.Sidecar, o client.LeaseOptions) *
 }
 
 // startLeader returns an Elector that has won its election.
-func startLeader(t *testing.T, s *fakesidecar.Sidecar, o client.LeaseOptions) *Elector {
+func startLeader(t *testing.T, s *fakesidecar.Sidecar, o client.HoldOptions) *Elector {
 	t.Helper()
 	e := startElector(t, s, o)
 	asked := s.Expect(campaign)
@@ -59,7 +59,7 @@ func releaseElector(t *testing.T, s *fakesidecar.Sidecar, e *Elector) {
 
 func TestElector_SidecarDown_LeadsUntilGracePeriod(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
-		e := startLeader(t, s, client.LeaseOptions{Grace: 2 * time.Second})
+		e := startLeader(t, s, client.HoldOptions{Grace: 2 * time.Second})
 		s.Down.Store(true)
 		time.Sleep(13*time.Second - time.Millisecond)
 		if err := e.IsLeader(background); err != nil {
@@ -75,7 +75,7 @@ func TestElector_SidecarDown_LeadsUntilGracePeriod(t *testing.T) {
 
 func TestElector_LeadershipLost_CampaignsAfterGrace(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
-		e := startLeader(t, s, client.LeaseOptions{Grace: 2 * time.Second})
+		e := startLeader(t, s, client.HoldOptions{Grace: 2 * time.Second})
 		s.Expect(renewal).Reject(410, "lease_ended", `"reason":"force_released"`)
 		lost := time.Now()
 		if err := e.IsLeader(background); !errors.Is(err, client.ErrLost) {
@@ -95,7 +95,7 @@ func TestElector_LeadershipLost_CampaignsAfterGrace(t *testing.T) {
 
 func TestElector_Rejected_ReportsErrorAndRetries(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
-		e := startElector(t, s, client.LeaseOptions{})
+		e := startElector(t, s, client.HoldOptions{})
 		s.Expect(campaign).Reject(403, "forbidden")
 		again := s.Expect(campaign)
 		if err := e.IsLeader(background); !errors.Is(err, client.ErrForbidden) {
@@ -111,7 +111,7 @@ func TestElector_Rejected_ReportsErrorAndRetries(t *testing.T) {
 
 func TestElector_ReleasedInQueue_LeavesQueue(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
-		e := startElector(t, s, client.LeaseOptions{})
+		e := startElector(t, s, client.HoldOptions{})
 		s.Expect(campaign).RespondStandby()
 		waits := s.Expect(renewal)
 		releaseElector(t, s, e)
@@ -123,7 +123,7 @@ func TestElector_ReleasedInQueue_LeavesQueue(t *testing.T) {
 
 func TestElector_LeadershipReleased_CampaignsAgain(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
-		e := startLeader(t, s, client.LeaseOptions{})
+		e := startLeader(t, s, client.HoldOptions{})
 		l, err := e.Leadership()
 		if err != nil {
 			t.Fatal(err)
@@ -146,10 +146,10 @@ func TestStart_InvalidParameters_ReturnsError(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Start(c, "a\nb", "", client.LeaseOptions{}); !errors.Is(err, client.ErrInvalid) {
+	if _, err := Start(c, "a\nb", "", client.HoldOptions{}); !errors.Is(err, client.ErrInvalid) {
 		t.Errorf("a name with a newline: %v", err)
 	}
-	if _, err = Start(c, "a", "", client.LeaseOptions{Grace: time.Minute}); !errors.Is(err, client.ErrInvalid) {
+	if _, err = Start(c, "a", "", client.HoldOptions{Grace: time.Minute}); !errors.Is(err, client.ErrInvalid) {
 		t.Errorf("a grace longer than the TTL: %v", err)
 	}
 }

@@ -13,7 +13,7 @@ import (
 // RunOnLeader runs job every second until ctx is done, on whichever instance leads the election "reports". The job
 // must take less time than the grace period, so that it never runs on two machines concurrently.
 func RunOnLeader(ctx context.Context, c *client.Client, job func()) error {
-	leader, err := elector.Start(c, "reports", "", client.LeaseOptions{
+	leader, err := elector.Start(c, "reports", "", client.HoldOptions{
 		TTL:   5 * time.Second, // until another program leads if this machine fails
 		Grace: time.Second,
 	})

@@ -175,7 +175,7 @@ func (n *tlsNode) startStandbys(t *testing.T, files testca.Files) (cli *program,
 // lead makes the competitor the leader of an election, with the value "competitor".
 func (f *fixture) lead(name string) *client.Leadership {
 	f.t.Helper()
-	l, err := f.competitor.Campaign(f.t.Context(), name, "competitor", client.LeaseOptions{TTL: longTTL * time.Second})
+	l, err := f.competitor.Campaign(f.t.Context(), name, "competitor", client.HoldOptions{TTL: longTTL * time.Second})
 	if err != nil {
 		f.t.Fatal(err)
 	}

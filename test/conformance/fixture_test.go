@@ -111,7 +111,7 @@ func (f *fixture) startCompetitor(p *program, task, name string, lead bool) {
 	f.t.Helper()
 	ctx, queued := f.t.Context(), make(chan struct{})
 	signalQueued := sync.OnceFunc(func() { close(queued) })
-	o := client.LeaseOptions{TTL: longTTL * time.Second, OnQueued: func(int) { signalQueued() }}
+	o := client.HoldOptions{TTL: longTTL * time.Second, OnQueued: func(int) { signalQueued() }}
 	type held interface {
 		Release(ctx context.Context) error
 	}

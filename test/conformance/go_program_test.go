@@ -120,8 +120,8 @@ func parseNames(list string) (names []string) {
 	return names
 }
 
-func (t *task) leaseOptions(ttl time.Duration) client.LeaseOptions {
-	o := client.LeaseOptions{TTL: ttl, MaxHold: parseSeconds(cmp.Or(t.options["max_hold"], "0"))}
+func (t *task) holdOptions(ttl time.Duration) client.HoldOptions {
+	o := client.HoldOptions{TTL: ttl, MaxHold: parseSeconds(cmp.Or(t.options["max_hold"], "0"))}
 	o.Priority, _ = strconv.Atoi(t.options["priority"]) // zero if the option is not set
 	if text := t.options["metadata"]; text != "" {
 		o.Metadata = map[string]string{"key": text}
@@ -135,7 +135,7 @@ func (t *task) leaseOptions(ttl time.Duration) client.LeaseOptions {
 }
 
 func (t *task) lockOptions(ttl time.Duration) client.LockOptions {
-	lease := t.leaseOptions(ttl)
+	lease := t.holdOptions(ttl)
 	o := client.LockOptions{TTL: ttl, MaxSilence: lease.MaxSilence, MaxHold: lease.MaxHold, Metadata: lease.Metadata,
 		Round: client.RoundOptions{Name: t.options["round"], Job: t.options["job"]}}
 	o.Limit, _ = strconv.Atoi(t.options["limit"]) // zero if the option is not set
@@ -158,7 +158,7 @@ func (w *worker) lock(t *task, name, wait string, ttl time.Duration) {
 			defer cancel()
 		}
 		if len(names) > 1 {
-			return lockAll(ctx, names, t.leaseOptions(ttl))
+			return lockAll(ctx, names, t.holdOptions(ttl))
 		}
 		return lock(ctx, names[0], t.lockOptions(ttl))
 	}
@@ -226,7 +226,7 @@ func outcome(err error) string {
 // lead is the leader loop that the documentation of [client.Client.Campaign] describes.
 func (w *worker) lead(t *task, name string, ttl time.Duration) {
 	for {
-		l, err := w.c.Campaign(t.ctx, parseNames(name)[0], t.options["value"], t.leaseOptions(ttl))
+		l, err := w.c.Campaign(t.ctx, parseNames(name)[0], t.options["value"], t.holdOptions(ttl))
 		if err == nil {
 			t.reportInterrupt(l)
 			err = t.run(l)

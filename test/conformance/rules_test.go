@@ -384,7 +384,7 @@ func TestClient_Observe_ReportsEachLeaderAcrossOutage(t *testing.T) {
 		p.send("observe", "observer", "observed")
 	}
 	awaitLeader("-")
-	leadership, err := f.competitor.Campaign(t.Context(), "observed", "before", client.LeaseOptions{TTL: longTTL * time.Second})
+	leadership, err := f.competitor.Campaign(t.Context(), "observed", "before", client.HoldOptions{TTL: longTTL * time.Second})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -54,7 +54,7 @@ func TestClient_IdleStandby_KeepsItsPosition(t *testing.T) {
 	f, programs := startWithSingleNode(t)
 	for _, p := range programs {
 		election := p.lockName("idle")
-		options := client.LeaseOptions{TTL: longTTL * time.Second}
+		options := client.HoldOptions{TTL: longTTL * time.Second}
 		leadership, err := f.competitor.Campaign(t.Context(), election, "leader", options)
 		if err != nil {
 			t.Fatal(err)

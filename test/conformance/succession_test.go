@@ -57,7 +57,7 @@ func TestClient_StandbyFrozen_IsSkippedAndCampaignsAgain(t *testing.T) {
 	f, programs := startWithSingleNode(t)
 	for _, p := range programs {
 		election := p.lockName("mailer")
-		leadership, err := f.competitor.Campaign(t.Context(), election, "leader", client.LeaseOptions{})
+		leadership, err := f.competitor.Campaign(t.Context(), election, "leader", client.HoldOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}

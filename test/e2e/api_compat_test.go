@@ -103,10 +103,10 @@ func exerciseAPI(t *testing.T, n *testcluster.Node, r *recorder) {
 		if _, err := other.Lock(ctx, kind, client.LockOptions{Round: client.RoundOptions{Name: "monday"}}); !errors.Is(err, client.ErrRoundDone) {
 			t.Fatal(err)
 		}
-		lock, err = c.LockAll(ctx, []string{kind + ".a", kind + ".b"}, client.LeaseOptions{})
+		lock, err = c.LockAll(ctx, []string{kind + ".a", kind + ".b"}, client.HoldOptions{})
 		must(err)
 		must(lock.Release(ctx))
-		leads, err := c.Campaign(ctx, kind, "10.0.0.1:80", client.LeaseOptions{})
+		leads, err := c.Campaign(ctx, kind, "10.0.0.1:80", client.HoldOptions{})
 		must(err)
 		must(leads.SetValue(ctx, "10.0.0.2:80"))
 		_, err = other.GetElection(ctx, kind)

@@ -26,7 +26,7 @@ func TestLockAll_PipelinedWaitTimesOut_KeepsWaiting(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), holdFor+testenv.Timeout)
 	defer cancel()
 	lock := func(names ...string) *client.Lock {
-		l, err := c.LockAll(ctx, names, client.LeaseOptions{TTL: time.Hour})
+		l, err := c.LockAll(ctx, names, client.HoldOptions{TTL: time.Hour})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -160,7 +160,7 @@ func (a application) checkElection() {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	other, err := c.Campaign(t.Context(), "other", "", client.LeaseOptions{})
+	other, err := c.Campaign(t.Context(), "other", "", client.HoldOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -149,7 +149,7 @@ func (l *lab) startSuccessor(h *holder) {
 		ctx := l.t.Context()
 		var err error
 		if h.kind == client.KindElection {
-			_, err = l.client.Campaign(ctx, h.name, "", client.LeaseOptions{TTL: longTTL, OnQueued: onQueued})
+			_, err = l.client.Campaign(ctx, h.name, "", client.HoldOptions{TTL: longTTL, OnQueued: onQueued})
 		} else {
 			_, err = l.client.Lock(ctx, h.name, client.LockOptions{TTL: longTTL, OnQueued: onQueued})
 		}

@@ -24,7 +24,7 @@ func runCandidate(ctx context.Context, t *testing.T, n *testcluster.Node, electi
 	}
 	defer c.Close()
 	for ctx.Err() == nil {
-		l, err := c.Campaign(ctx, election, "", client.LeaseOptions{TTL: time.Hour})
+		l, err := c.Campaign(ctx, election, "", client.HoldOptions{TTL: time.Hour})
 		if err != nil {
 			continue
 		}

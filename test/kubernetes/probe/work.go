@@ -29,7 +29,7 @@ func contendForLock(ctx context.Context, c *client.Client, name string) error {
 // workAsLeader campaigns in an election and works while it is the leader.
 func workAsLeader(ctx context.Context, c *client.Client, name string) error {
 	return workLoop(ctx, name, []time.Duration{1000 * time.Hour}, func() (grant, error) {
-		return c.Campaign(ctx, "leader", "", client.LeaseOptions{})
+		return c.Campaign(ctx, "leader", "", client.HoldOptions{})
 	})
 }
 

@@ -111,7 +111,7 @@ func (r *remoteClients) release(ctx context.Context) {
 
 // campaign waits until it leads, as `sidelock elect` does.
 func campaign(ctx context.Context, c *client.Client) error {
-	leadership, err := c.Campaign(ctx, contendedName, "", client.LeaseOptions{})
+	leadership, err := c.Campaign(ctx, contendedName, "", client.HoldOptions{})
 	if err == nil {
 		_ = leadership.Release(ctx) // only stops the client's goroutines
 	}

@@ -122,7 +122,7 @@ func (s Sidecar) acquireGrants(t *testing.T) []holder {
 		s.acquirePlain(t, "/v1/elections/plain-"+s.Name),
 		watch(s.Library.Lock(t.Context(), "library-lock-"+s.Name, client.LockOptions{})),
 		watch(s.Library.Lock(t.Context(), "like-run-"+s.Name, client.LockOptions{Grace: runGrace})),
-		watch(s.Library.Campaign(t.Context(), "library-election-"+s.Name, "", client.LeaseOptions{})),
+		watch(s.Library.Campaign(t.Context(), "library-election-"+s.Name, "", client.HoldOptions{})),
 	}
 }
 
