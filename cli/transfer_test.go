@@ -22,7 +22,7 @@ func TestTransfer_NotPossible_SaysThatNothingWasDone(t *testing.T) {
 	invokeOn(t, s, ExitUsage, "transfer", "alone", "--to", "", "--data-dir", dir)
 }
 
-func TestRevocation_SharedLease_NamesItsOtherGrants(t *testing.T) {
+func TestRevocation_ExplicitLease_NamesItsOtherGrants(t *testing.T) {
 	const response = `{"also_revoked":[{"kind":"lock","name":"disk-b","token":49}]}`
 	const want = "also revoked lock disk-b (token 49)"
 	s, dir := newAdminSidecar(t)
