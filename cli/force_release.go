@@ -74,7 +74,8 @@ func (r *forceReleaseCommand) Run(ctx context.Context, inv *invocation) error {
 }
 
 // unselected returns the revoked grants that the flags did not select, without duplicates.
-func (r *forceReleaseCommand) unselected(revoked []api.RevokedGrant, selected []namedGrant) (others []api.RevokedGrant) {
+func (r *forceReleaseCommand) unselected(revoked []api.RevokedGrant, selected []namedGrant) []api.RevokedGrant {
+	var others []api.RevokedGrant
 	seen := map[api.RevokedGrant]bool{}
 	for _, g := range selected {
 		seen[api.RevokedGrant{Kind: r.Kind, Name: g.name, Token: g.Token}] = true
