@@ -71,7 +71,8 @@ func metricsTable(t *testing.T) string {
 			over = "sum"
 		}
 		stability := "beta"
-		if regexp.MustCompile(`\b` + f.GetName() + `(_bucket|_count|_sum)?\b`).MatchString(alerts) {
+		usedByAlert := regexp.MustCompile(`\b` + f.GetName() + `(_bucket|_count|_sum)?\b`).MatchString(alerts)
+		if usedByAlert && !strings.HasPrefix(f.GetName(), "sidelock_round_") { // rounds are beta
 			stability = "**stable**"
 		}
 		fmt.Fprintf(&table, "| `%s` | %s | %s | %s |\n", name, stability, over, meaning)
@@ -79,7 +80,7 @@ func metricsTable(t *testing.T) string {
 	return table.String()
 }
 
-// alertExpressions returns the queries of all alerts, one after the other. The metrics in them are the stable ones.
+// alertExpressions returns the queries of all alerts, one after the other.
 func alertExpressions(t *testing.T) string {
 	t.Helper()
 	text, err := os.ReadFile("../deploy/prometheus/sidelock.rules.yaml")

@@ -3,6 +3,8 @@
 //
 // Such a library cannot detect that it has lost a lock while it is working. Use a Locker only for work that is safe
 // to run twice, and [client.Client.Lock] for everything else.
+//
+// Beta: this package may change in a minor release.
 package locker
 
 import (
