@@ -51,7 +51,7 @@ func TestLoad_ValidFile_LoadsAllKeys(t *testing.T) {
 	for _, wrong := range []string{"", webKey + "x", webKey[:len(webKey)-1], strings.ToLower(webKey), otherKey,
 		digest(opsKey)} {
 		if k := ring.Find(wrong); k != nil {
-			t.Errorf("%q is taken for the key of %s", wrong, k.Name)
+			t.Errorf("%q is mistaken for the key of %s", wrong, k.Name)
 		}
 	}
 }
@@ -161,7 +161,7 @@ func TestLoad_EnforcesSizeLimits(t *testing.T) {
 	}
 	for _, i := range []int{0, 1, keys.MaxKeys / 2, keys.MaxKeys - 1} {
 		if k := ring.Find(fmt.Sprintf("%s-%d", webKey, i)); k == nil || k.Name != fmt.Sprint("k", i) {
-			t.Errorf("key %d is taken for %v", i, k)
+			t.Errorf("key %d is mistaken for %v", i, k)
 		}
 	}
 }

@@ -11,8 +11,8 @@ import (
 
 // resourceKey identifies a lock or an election.
 type resourceKey struct {
-	space lease.ResourceKind
-	name  string
+	kind lease.ResourceKind
+	name string
 }
 
 // observedGrant is the grant last reported to the holder of a resource.

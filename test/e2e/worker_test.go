@@ -71,14 +71,14 @@ func (w *worker) randomDuration(lo, hi time.Duration) time.Duration {
 
 // randomResource returns a random lock or election as a path relative to /v1/.
 func (w *worker) randomResource() string {
-	space := "locks"
+	collection := "locks"
 	if w.rng.IntN(4) == 0 {
-		space = "elections"
+		collection = "elections"
 	}
 	if w.rng.IntN(2) == 0 {
-		return fmt.Sprintf("%s/hot-%d", space, w.rng.IntN(hotNames))
+		return fmt.Sprintf("%s/hot-%d", collection, w.rng.IntN(hotNames))
 	}
-	return fmt.Sprintf("%s/cold-%d", space, w.rng.IntN(coldNames))
+	return fmt.Sprintf("%s/cold-%d", collection, w.rng.IntN(coldNames))
 }
 
 func (w *worker) randomNode() *testcluster.Node {

@@ -60,11 +60,11 @@ func TestReadFrame_InvalidSizeOrTruncated_IsRejected(t *testing.T) {
 		"cut short": frame(100, 50), "without a head": frame(100, 3),
 	} {
 		if _, _, _, err := readFrame(in); err == nil {
-			t.Errorf("%s: taken", what)
+			t.Errorf("%s: the frame was accepted", what)
 		}
 	}
 	if _, _, p, err := readFrame(frame(9, 9)); err != nil || len(p) != 0 {
-		t.Errorf("the smallest: %v", err)
+		t.Errorf("the smallest valid frame: %v", err)
 	}
 }
 
