@@ -41,7 +41,7 @@ type throttleID struct {
 // throttle returns nil if the request is not being throttled. A single key never is, because there is no other to protect.
 func (t *Ticket) throttle() *keyThrottle {
 	c := t.controller
-	if t.caller.KeyName() == "" || !t.cost.isThrottled() || c.config.Keys.Len() == 1 || !c.config.IsReplicaLagging() {
+	if t.caller.KeyName() == "" || !t.cost.isSheddable() || c.config.Keys.Len() == 1 || !c.config.IsReplicaLagging() {
 		return nil
 	}
 	id := throttleID{t.caller, t.cost == CostEventStream}
@@ -99,9 +99,4 @@ func (t *Ticket) ChargeThrottle(size int) {
 	for ; size > 0 && k.limiter.Tokens() > -maxThrottleDebtBytes; size -= throttleBurstBytes {
 		k.limiter.ReserveN(time.Now(), min(size, throttleBurstBytes)) // a reservation cannot exceed the burst
 	}
-}
-
-// isThrottled exempts holds and pipelines, which may be resuming, and the scrapes that reveal the lag.
-func (c Cost) isThrottled() bool {
-	return c.Class() == budget.Ordinary && c != CostHold && c != CostPipeline && c != CostScrape
 }
