@@ -262,7 +262,7 @@ func (cl *cluster) stop() {
 			continue
 		}
 		if err := n.Process.Signal(syscall.SIGKILL); err == nil {
-			n.Wait()
+			_ = n.Wait() // reports the kill
 		}
 	}
 	os.RemoveAll(cl.dir)

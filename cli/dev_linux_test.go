@@ -23,7 +23,7 @@ func TestDev_Killed_NodesExit(t *testing.T) {
 	if err := dev.Start(); err != nil {
 		t.Fatal(err)
 	}
-	defer dev.Process.Kill()
+	defer func() { _ = dev.Process.Kill() }()
 	out.await(t, "Ctrl-C stops everything")
 	var conns []net.Conn
 	for _, name := range []string{"n1", "n2", "n3"} {

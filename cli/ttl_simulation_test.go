@@ -178,7 +178,7 @@ func survivesOutage(
 		t.Error(err)
 		return false
 	}
-	defer lock.Release(t.Context())
+	defer func() { _ = lock.Release(t.Context()) }()
 	if err := first.Release(t.Context()); err != nil {
 		t.Error(err)
 	}

@@ -72,7 +72,7 @@ func TestClienttest_RespondsLikeRealSidecar(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer l.Release(t.Context())
+		defer func() { _ = l.Release(t.Context()) }()
 		return l.SetValue(t.Context(), "web-0\n")
 	})
 
@@ -87,11 +87,13 @@ func TestClienttest_RespondsLikeRealSidecar(t *testing.T) {
 		if err := hold(t, c, t.Name(), "monday").ReleaseWithExitCode(t.Context(), 0); err != nil {
 			t.Fatal(err)
 		}
-		defer hold(t, c, t.Name(), "tuesday").Release(t.Context())
+		held := hold(t, c, t.Name(), "tuesday")
+		defer func() { _ = held.Release(t.Context()) }()
 		return lockScenario(client.LockOptions{Round: client.RoundOptions{Name: "monday"}})(t, c)
 	})
 	compare("second of two locks is held", func(t *testing.T, c *client.Client) error {
-		defer hold(t, c, t.Name()+"b", "").Release(t.Context())
+		held := hold(t, c, t.Name()+"b", "")
+		defer func() { _ = held.Release(t.Context()) }()
 		return lockAllScenario("a", "b")(t, c)
 	})
 }

@@ -77,7 +77,7 @@ func killSidecarOfBusyProgram(t *testing.T) error {
 	g := testcluster.Start(t, 3)
 	n := g.NodesExcept(g.Leader())[0]
 	busy, lines := startRole(t, busyRole, "http://"+n.API)
-	defer busy.Kill()
+	defer func() { _ = busy.Kill() }()
 	if !lines.Scan() || lines.Text() != "held" {
 		t.Fatalf("busy process printed %q, want held", lines.Text())
 	}

@@ -76,7 +76,9 @@ func TestCampaign_Resumed_DoesNotResetValue(t *testing.T) {
 		wantNotCanceled(t, l.Context())
 		go func() { done <- l.Release(background) }()
 		s.Expect("DELETE /v1/elections/scheduler").RespondReleased()
-		<-done
+		if err := <-done; err != nil {
+			t.Error(err)
+		}
 	})
 }
 
@@ -104,14 +106,15 @@ func TestSetValue_LeadershipLost_StopsRetrying(t *testing.T) {
 		if !errors.As(err, &lost) || lost.Message != "wrong one" || lost.Kind != KindElection {
 			t.Errorf("%v", err)
 		}
-		go func() { done <- l.Release(background) }()
+		released := make(chan struct{})
+		go func() { _ = l.Release(background); close(released) }()
 		synctest.Wait()
 		for len(s.Requests) > 0 { // a SetValue attempt may have been in flight
 			if c := <-s.Requests; c.Endpoint == "DELETE /v1/elections/scheduler" {
 				c.RespondReleased()
 			}
 		}
-		<-done
+		<-released
 	})
 }
 

@@ -20,7 +20,7 @@ func Example() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer lock.Release(context.Background())
+	defer func() { _ = lock.Release(context.Background()) }()
 
 	generateReport(lock.Context()) // the context is canceled if the lock is lost
 	// Output: report generated
@@ -76,7 +76,7 @@ func ExampleClient_TryLock() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer lock.Release(ctx)
+	defer func() { _ = lock.Release(ctx) }()
 
 	_, err = c.TryLock(ctx, "migration", client.LockOptions{Owner: "web-1"})
 	var apiErr *client.Error
@@ -111,7 +111,7 @@ func ExampleClient_NewLockGroup() {
 		log.Fatal(err)
 	}
 	group := c.NewLockGroup(ctx)
-	defer group.Release(ctx) // releases all its locks
+	defer func() { _ = group.Release(ctx) }() // releases all its locks
 
 	for _, disk := range []string{"disk-a", "disk-b"} {
 		if _, err := group.Lock(ctx, disk, client.LockOptions{}); err != nil {
@@ -133,7 +133,7 @@ func ExampleClient_Campaign() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer leadership.Release(ctx)
+	defer func() { _ = leadership.Release(ctx) }()
 
 	e, err := c.GetElection(ctx, "scheduler")
 	if err != nil {
@@ -195,7 +195,7 @@ func Example_fencing() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer second.Release(ctx)
+	defer func() { _ = second.Release(ctx) }()
 	fmt.Println("second:", ledger.write(second.Token(), "entry 2"))
 	fmt.Println("former holder:", ledger.write(first.Token(), "entry 3"))
 	// Output:

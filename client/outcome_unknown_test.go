@@ -125,8 +125,8 @@ func TestLock_CanceledWithGrantInFlight_ReleasesAsNotStarted(t *testing.T) {
 			}
 			synctest.Wait()
 			select {
-			case <-failed:
-				t.Errorf("%s: the caller may exit before the release", name)
+			case err := <-failed:
+				t.Errorf("%s: the caller got %v and may exit before the release", name, err)
 			default:
 			}
 			del.RespondReleased()

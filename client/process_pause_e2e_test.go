@@ -94,7 +94,7 @@ func TestLock_ProcessPausedWithManyLocks_AllStayHeld(t *testing.T) {
 	n := testcluster.Start(t, 1).Nodes[0]
 	retryOnSlowMachine(t, func() error {
 		holder, lines := startRole(t, manyLocksRole, "http://"+n.API)
-		defer holder.Kill()
+		defer func() { _ = holder.Kill() }()
 		if !lines.Scan() || lines.Text() != "0" {
 			return fmt.Errorf("holder printed %q, want 0", lines.Text())
 		}

@@ -216,7 +216,8 @@ func TestSplitBrain_PartitionHeals_OldClusterStops(t *testing.T) {
 		tc.sleep(time.Minute)
 		for _, h := range old.hosts {
 			select {
-			case <-h.fatalErrs:
+			case err := <-h.fatalErrs:
+				t.Logf("%s stopped: %v", h.name, err)
 			default:
 				t.Errorf("%s is still running", h.name)
 			}

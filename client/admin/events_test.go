@@ -81,7 +81,10 @@ func TestEvents_Raw_PreservesOriginalJSON(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
 		got := make(chan Event, 1)
 		go func() {
-			for e := range New(unaryclient.New(s)).Events(background, EventsOptions{}) {
+			for e, err := range New(unaryclient.New(s)).Events(background, EventsOptions{}) {
+				if err != nil {
+					t.Error(err)
+				}
 				got <- e
 				return
 			}

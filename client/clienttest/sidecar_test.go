@@ -194,7 +194,7 @@ func TestSidecar_MultiLockAndLimits_MatchRealCluster(t *testing.T) {
 				t.Errorf("holder %d: %v", i+1, err)
 			}
 			if err == nil {
-				defer l.Release(t.Context())
+				defer func() { _ = l.Release(t.Context()) }()
 			}
 		}
 		state, err := admin.New(c).GetLock(t.Context(), "slots")
@@ -274,7 +274,7 @@ func TestSidecar_Election_IsObserved(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer leader.Release(t.Context())
+		defer func() { _ = leader.Release(t.Context()) }()
 		time.AfterFunc(time.Minute, func() { _ = leader.SetValue(context.Background(), "two") })
 		seen := ""
 		for e, err := range s.Client().Observe(t.Context(), "mailer") {
@@ -350,7 +350,7 @@ func TestSidecar_Abandon_LockIsHeldUntilItExpires(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer next.Release(t.Context())
+		defer func() { _ = next.Release(t.Context()) }()
 		if waited := time.Since(start); waited != options.TTL {
 			t.Errorf("the next holder waited %s, want %s", waited, options.TTL)
 		}
@@ -372,7 +372,7 @@ func TestSidecar_Outage_ObservedHoldersAreUnknown(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				defer member.Release(t.Context())
+				defer func() { _ = member.Release(t.Context()) }()
 				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 				defer cancel()
 				next, stop := iter.Pull2(s.Client().ObserveHolders(ctx, "members"))

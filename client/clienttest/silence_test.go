@@ -47,7 +47,7 @@ func TestMaxHold_Reached_CancelsWorkButDoesNotRelease(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				defer next.Release(t.Context())
+				defer func() { _ = next.Release(t.Context()) }()
 				if free := time.Since(granted) - time.Minute; free != tc.wantFreeAfter {
 					t.Errorf("lock was free %v after the limit, want %v", free, tc.wantFreeAfter)
 				}
@@ -103,7 +103,7 @@ func TestSidecar_FrozenHolder_ExpiresAfterMaxHold(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer l.Release(ctx)
+		defer func() { _ = l.Release(ctx) }()
 		if waited := time.Since(start); waited != 25*time.Second {
 			t.Errorf("successor waited %v, want max_hold plus the TTL", waited)
 		}

@@ -29,7 +29,7 @@ func TestLock_DeadlineInQueue_ListsHoldersWithoutExtraWait(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				defer holder.Release(t.Context())
+				defer func() { _ = holder.Release(t.Context()) }()
 				if tc.hang {
 					time.AfterFunc(time.Minute-time.Millisecond, s.Hang)
 					defer s.Start()

@@ -17,7 +17,7 @@ func TestRenewLockLease_MaxHoldExceeded_DoesNotReacquire(t *testing.T) {
 		if err := l.Lock(t.Context(), "a"); err != nil {
 			t.Fatal(err)
 		}
-		defer l.Unlock(t.Context(), "a")
+		defer func() { _ = l.Unlock(t.Context(), "a") }()
 		<-time.After(time.Minute + time.Second)
 		if err := l.RenewLockLease(t.Context(), "a", 0); !errors.Is(err, client.ErrLost) {
 			t.Errorf("error = %v, want ErrLost", err)

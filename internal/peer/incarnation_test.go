@@ -174,7 +174,7 @@ func TestRecordIncarnation_NewProcess_ClosesConnectionsOfOldProcess(t *testing.T
 		b.Registry().RecordIncarnation("id-a", Incarnation{InstanceID: "second", BootCount: 2})
 		time.Sleep(time.Second)
 		for to, conn := range conns {
-			conn.Write([]byte{1})
+			_, _ = conn.Write([]byte{1})
 			if _, err := conn.Read(make([]byte, 1)); err == nil {
 				t.Errorf("the connection to %s still works", to)
 			}

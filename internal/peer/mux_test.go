@@ -56,7 +56,7 @@ func listenRaw(t *testing.T, n *simnet.Net, host string) net.Listener {
 	return l
 }
 
-func echo(c net.Conn, _ Hello) { io.Copy(c, c) }
+func echo(c net.Conn, _ Hello) { _, _ = io.Copy(c, c) }
 
 func timeoutContext(t *testing.T, d time.Duration) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), d)
@@ -77,7 +77,9 @@ func TestDial_ByNodeID_UpdatesBothRegistries(t *testing.T) {
 		if h.NodeID != "id-b" || h.Name != "b" {
 			t.Fatalf("got hello %+v, want node b", h)
 		}
-		c.Write([]byte("ping"))
+		if _, err := c.Write([]byte("ping")); err != nil {
+			t.Fatal(err)
+		}
 		buf := make([]byte, 4)
 		if _, err := io.ReadFull(c, buf); err != nil || string(buf) != "ping" {
 			t.Fatalf("%q %v", buf, err)
@@ -201,8 +203,8 @@ func TestDial_ResponderHasWrongIdentity_IsRejected(t *testing.T) {
 					c, err := l.Accept()
 					if err == nil {
 						var h Hello
-						readFrame(c, &h)
-						writeFrame(c, helloResponse{OK: true, Hello: Hello{Identity: wrong}})
+						_ = readFrame(c, &h)
+						_ = writeFrame(c, helloResponse{OK: true, Hello: Hello{Identity: wrong}})
 					}
 				}()
 				a.Registry().SetEndpoint("id-b", Endpoint{Address: "b:5626"})
@@ -238,7 +240,9 @@ func TestMux_MalformedHello_RespondsAndCloses(t *testing.T) {
 					t.Fatal(err)
 				}
 				defer c.Close()
-				c.Write([]byte(bytesSent))
+				if _, err := c.Write([]byte(bytesSent)); err != nil {
+					t.Fatal(err)
+				}
 				var a helloResponse
 				if err := readFrame(c, &a); err != nil || a.OK || a.Code == "" || a.Message == "" {
 					t.Fatalf("%+v %v", a, err)
@@ -261,7 +265,9 @@ func TestMux_StalledHello_ClosesAtDeadline(t *testing.T) {
 					t.Fatal(err)
 				}
 				defer c.Close()
-				c.Write(sent)
+				if _, err := c.Write(sent); err != nil {
+					t.Fatal(err)
+				}
 				start := time.Now()
 				if _, err := c.Read(make([]byte, 1)); err == nil || time.Since(start) != HelloTimeout {
 					t.Fatalf("after %v: %v", time.Since(start), err)
@@ -275,7 +281,7 @@ func TestDial_UnresponsivePeer_TimesOut(t *testing.T) {
 	runSimulated(t, func(t *testing.T, n *simnet.Net) {
 		a := openMux(t, n, "a", nil)
 		l := listenRaw(t, n, "b")
-		go l.Accept()
+		go func() { _, _ = l.Accept() }()
 		start := time.Now()
 		_, _, err := a.DialAddr(timeoutContext(t, 300*time.Millisecond), KindProbe, "b:5626")
 		if !errors.Is(err, context.DeadlineExceeded) || time.Since(start) != 300*time.Millisecond {
@@ -367,7 +373,9 @@ func TestMux_WorksOverTCP(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.Write([]byte("over tcp"))
+	if _, err := c.Write([]byte("over tcp")); err != nil {
+		t.Fatal(err)
+	}
 	buf := make([]byte, 8)
 	if _, err := io.ReadFull(c, buf); err != nil || string(buf) != "over tcp" {
 		t.Fatalf("%q %v", buf, err)
@@ -410,7 +418,9 @@ func TestRegistry_SetEndpointAndRemove(t *testing.T) {
 
 func FuzzReadFrame(f *testing.F) {
 	var buf bytes.Buffer
-	writeFrame(&buf, Identity{ClusterID: "c", NodeID: "n"}.newHello(KindRaft, "t"))
+	if err := writeFrame(&buf, Identity{ClusterID: "c", NodeID: "n"}.newHello(KindRaft, "t")); err != nil {
+		f.Fatal(err)
+	}
 	f.Add(buf.Bytes())
 	f.Add([]byte{0, 0, 16, 1})
 	f.Fuzz(func(t *testing.T, in []byte) {

@@ -21,7 +21,9 @@ func withRelay(t *testing.T, f func(t *testing.T, n *simnet.Net, a, b, r *Mux, s
 		}
 		var seen Hello
 		b.Handle(KindForward, func(c net.Conn, h Hello) { seen = h; echo(c, h) })
-		r.Handle(KindRelay, func(c net.Conn, _ Hello) { r.ServeRelay(c, func(id string) bool { return id == "id-b" }) })
+		r.Handle(KindRelay, func(c net.Conn, _ Hello) {
+			_ = r.ServeRelay(c, func(id string) bool { return id == "id-b" })
+		})
 		f(t, n, a, b, r, &seen)
 	})
 }
@@ -32,7 +34,9 @@ func TestDialViaRelay_Partition_ConnectsBothEnds(t *testing.T) {
 		if err != nil || h.NodeID != "id-b" {
 			t.Fatalf("got hello %+v, error %v; want node b", h, err)
 		}
-		c.Write([]byte("ping"))
+		if _, err := c.Write([]byte("ping")); err != nil {
+			t.Fatal(err)
+		}
 		buf := make([]byte, 4)
 		if _, err := io.ReadFull(c, buf); err != nil || string(buf) != "ping" {
 			t.Fatalf("%q %v", buf, err)

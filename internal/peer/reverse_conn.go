@@ -66,7 +66,7 @@ func (m *Mux) offerReverseConn(ctx context.Context, nodeID string) bool {
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	start := time.Now()
 	signal := make([]byte, 1)
-	conn.SetReadDeadline(start.Add(reverseConnTTL))
+	_ = conn.SetReadDeadline(start.Add(reverseConnTTL)) // the read reports a closed connection
 	if _, err = conn.Read(signal); err == nil {
 		_, err = conn.Write(signal)
 	}
@@ -74,7 +74,7 @@ func (m *Mux) offerReverseConn(ctx context.Context, nodeID string) bool {
 		conn.Close()
 		return time.Since(start) >= reverseConnTTL
 	}
-	conn.SetReadDeadline(time.Time{})
+	_ = conn.SetReadDeadline(time.Time{})
 	m.acceptConn(conn)
 	return true
 }
@@ -96,7 +96,7 @@ func (m *Mux) handleReverseConn(conn net.Conn, h Hello) {
 		defer close(rc.readerStopped)
 		// The other node sends nothing on an idle reverse connection. Read therefore blocks until the connection closes
 		// or reverseConn.activate interrupts the read.
-		conn.Read(make([]byte, 1))
+		_, _ = conn.Read(make([]byte, 1))
 	}()
 	select {
 	case <-rc.readerStopped:
@@ -113,9 +113,9 @@ func (rc *reverseConn) Close() error {
 // activate tells the node that offered the connection to start serving it, and waits for that node's confirmation.
 // If the confirmation does not arrive before ctx is done, activate closes the connection and returns false.
 func (rc *reverseConn) activate(ctx context.Context) bool {
-	rc.SetReadDeadline(time.Unix(1, 0))
+	_ = rc.SetReadDeadline(time.Unix(1, 0))
 	<-rc.readerStopped
-	rc.SetReadDeadline(time.Time{})
+	_ = rc.SetReadDeadline(time.Time{})
 	defer context.AfterFunc(ctx, func() { rc.Close() })()
 	signal := make([]byte, 1)
 	_, err := rc.Write(signal)

@@ -34,7 +34,9 @@ func mustEcho(t *testing.T, dial func(context.Context, ConnKind, string) (net.Co
 		t.Fatalf("got hello %+v, error %v; want node b", h, err)
 	}
 	defer c.Close()
-	c.Write([]byte("ping"))
+	if _, err := c.Write([]byte("ping")); err != nil {
+		t.Fatal(err)
+	}
 	buf := make([]byte, 4)
 	if _, err := io.ReadFull(c, buf); err != nil || string(buf) != "ping" {
 		t.Fatalf("%q %v", buf, err)

@@ -118,8 +118,8 @@ func RejectInPlaintext(c net.Conn, message string) {
 // connection. Closing a TCP connection with unread data resets it, and the other side could then lose the response that
 // explains the rejection.
 func DiscardUnreadInput(c net.Conn) {
-	c.SetDeadline(time.Now().Add(discardInputTimeout))
-	io.CopyN(io.Discard, c, maxDiscardBytes)
+	_ = c.SetDeadline(time.Now().Add(discardInputTimeout))
+	_, _ = io.CopyN(io.Discard, c, maxDiscardBytes)
 }
 
 // revalidateConns closes the connections whose peers are no longer trusted. It is called after the secret or the

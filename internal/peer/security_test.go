@@ -79,7 +79,7 @@ func TestPlainServer_PreservesPeekedBytes(t *testing.T) {
 			left, right := net.Pipe()
 			go func() {
 				for _, p := range parts {
-					left.Write([]byte(p))
+					_, _ = left.Write([]byte(p))
 				}
 				left.Close()
 			}()
@@ -151,7 +151,7 @@ func TestMux_CredentialsChange_ClosesOnlyInvalidConnections(t *testing.T) {
 				s.onChange()
 				synctest.Wait()
 				for i, c := range conns {
-					c.SetDeadline(time.Now().Add(time.Second))
+					_ = c.SetDeadline(time.Now().Add(time.Second))
 					_, err := c.Write([]byte("x"))
 					if err == nil {
 						_, err = c.Read(make([]byte, 1))

@@ -58,11 +58,15 @@ func TestAppendEntries_LogReplacedWhileRead_IsNotSent(t *testing.T) {
 		command := func(index, term uint64, text string) *raft.Log {
 			return &raft.Log{Index: index, Term: term, Type: raft.LogCommand, Data: []byte(text)}
 		}
-		f.store.StoreLogs([]*raft.Log{
+		if err := f.store.StoreLogs([]*raft.Log{
 			{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(conf)},
 			command(2, 2, "lost"),
-		})
-		f.stable.SetUint64([]byte("CurrentTerm"), 2)
+		}); err != nil {
+			t.Fatal(err)
+		}
+		if err := f.stable.SetUint64([]byte("CurrentTerm"), 2); err != nil {
+			t.Fatal(err)
+		}
 		f.startRaft(t)
 		send := func(from *testNode, term, prev, prevTerm uint64, entries ...*raft.Log) bool {
 			var resp raft.AppendEntriesResponse

@@ -175,8 +175,12 @@ func leaderAndFollower(t *testing.T, n *simnet.Net, entries ...*raft.Log) (lead,
 		conf.Servers = append(conf.Servers, raft.Server{ID: nd.id, Address: raftAddress(nd.id)})
 	}
 	first := &raft.Log{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(conf)}
-	f.store.StoreLogs(append([]*raft.Log{first}, entries...))
-	f.stable.SetUint64([]byte("CurrentTerm"), 2)
+	if err := f.store.StoreLogs(append([]*raft.Log{first}, entries...)); err != nil {
+		t.Fatal(err)
+	}
+	if err := f.stable.SetUint64([]byte("CurrentTerm"), 2); err != nil {
+		t.Fatal(err)
+	}
 	lead.open(t, n)
 	f.open(t, n)
 	f.startRaft(t)

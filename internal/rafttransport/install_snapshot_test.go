@@ -113,7 +113,9 @@ func TestInstallSnapshot_BelowStaleTail_ReportsStaleRaft(t *testing.T) {
 		if !send() {
 			t.Fatal("no notification was sent")
 		}
-		f.raft.Shutdown().Error()
+		if err := f.raft.Shutdown().Error(); err != nil {
+			t.Fatal(err)
+		}
 		f.trans.Close()
 		f.port.Close()
 		f.open(t, n)

@@ -49,7 +49,8 @@ func runSilenceTest(t *testing.T, test func(*silenceFixture)) {
 
 // sendHeartbeat returns a heartbeat once it has reached the follower. The caller must respond to it.
 func (f *silenceFixture) sendHeartbeat() *raft.RPC {
-	go f.leader.trans.AppendEntries("id-n2", "", &raft.AppendEntriesRequest{Term: 1}, &raft.AppendEntriesResponse{})
+	req := &raft.AppendEntriesRequest{Term: 1}
+	go func() { _ = f.leader.trans.AppendEntries("id-n2", "", req, &raft.AppendEntriesResponse{}) }()
 	rpc := <-f.follower.trans.Consumer()
 	return &rpc
 }
@@ -96,7 +97,7 @@ func TestLeaderSilence_LargeRequestOnSlowLink_IsNotDown(t *testing.T) {
 		f.net.LimitBandwidth("n1", "n2", MinBandwidth)
 		f.leader.trans.BindRaft(&fakeRaftView{state: raft.Leader, term: 1, peerRemoved: true})
 		req := &raft.AppendEntriesRequest{Term: 1, Entries: []*raft.Log{{Index: 1, Data: make([]byte, 3*MinBandwidth)}}}
-		go f.leader.trans.AppendEntries("id-n2", "", req, &raft.AppendEntriesResponse{})
+		go func() { _ = f.leader.trans.AppendEntries("id-n2", "", req, &raft.AppendEntriesResponse{}) }()
 		f.expectAfter(2900*time.Millisecond, false, 0)
 		rpc := <-f.follower.trans.Consumer()
 		rpc.Respond(&raft.AppendEntriesResponse{}, nil)

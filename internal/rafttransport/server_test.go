@@ -37,9 +37,9 @@ func TestServeConn_UnusableConnection_IsClosed(t *testing.T) {
 				local, remote := net.Pipe()
 				defer local.Close()
 				go func() {
-					remote.Write(test.input)
+					_, _ = remote.Write(test.input)
 					for range test.responses {
-						remote.Read(make([]byte, 4096))
+						_, _ = remote.Read(make([]byte, 4096))
 					}
 				}()
 				var hello peer.Hello

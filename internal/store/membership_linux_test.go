@@ -19,9 +19,10 @@ func TestMembership_SavePeersHangs_DoesNotBlock(t *testing.T) {
 	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	saved := make(chan error)
+	saved := make(chan struct{})
 	go func() {
-		saved <- d.SavePeers(map[string]peer.PersistedPeer{"n_a": {Endpoint: peer.Endpoint{Address: "127.0.0.1:1"}}})
+		defer close(saved)
+		_ = d.SavePeers(map[string]peer.PersistedPeer{"n_a": {Endpoint: peer.Endpoint{Address: "127.0.0.1:1"}}})
 	}()
 	for d.writeMu.TryLock() { // until SavePeers has started
 		d.writeMu.Unlock()

@@ -75,7 +75,11 @@ func TestAcquire_GrantedWhileWaiting_Holds(t *testing.T) {
 		if out, err := s.Do(t.Context(), &holder); err != nil || out.State != lease.ClaimHolding {
 			t.Fatalf("%+v %v", out, err)
 		}
-		time.AfterFunc(5*time.Second, func() { s.Do(t.Context(), releaseCmd(holder)) })
+		time.AfterFunc(5*time.Second, func() {
+			if _, err := s.Do(t.Context(), releaseCmd(holder)); err != nil {
+				t.Error(err)
+			}
+		})
 		began := time.Now()
 		out, err := s.Acquire(t.Context(), waiter, time.Minute)
 		if err != nil || out.State != lease.ClaimHolding || !out.Created || time.Since(began) != 5*time.Second {

@@ -151,7 +151,7 @@ func TestAuditLog_WriteBlocks_RaisesAlarmUntilItCompletes(t *testing.T) {
 		s := openTestAuditLog(t, "-", stdout)
 		s.AuditLogger.Info("granted")
 		wantAuditState(t, s, 0, alarm.AuditLogUnwritable)
-		go io.Copy(io.Discard, reader)
+		go func() { _, _ = io.Copy(io.Discard, reader) }()
 		wantAuditState(t, s, 0)
 	})
 }

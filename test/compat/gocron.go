@@ -20,13 +20,13 @@ func RunOnLeader(ctx context.Context, c *client.Client, job func()) error {
 	if err != nil {
 		return err
 	}
-	defer leader.Release(context.Background()) // after the Shutdown, which waits for the jobs
+	defer func() { _ = leader.Release(context.Background()) }() // after the Shutdown, which waits for the jobs
 
 	scheduler, err := gocron.NewScheduler(gocron.WithDistributedElector(leader))
 	if err != nil {
 		return err
 	}
-	defer scheduler.Shutdown()
+	defer func() { _ = scheduler.Shutdown() }()
 
 	_, err = scheduler.NewJob(gocron.DurationJob(time.Second), gocron.NewTask(job))
 	if err != nil {

@@ -46,7 +46,7 @@ func TestJobLocker_SlowClock_JobRunsOnce(t *testing.T) {
 			t.Fatal(err)
 		}
 		scheduler.Start()
-		defer scheduler.Shutdown() // waits for the release of the lock
+		defer func() { _ = scheduler.Shutdown() }() // waits for the release of the lock
 		return <-outcomes
 	}
 	runInSameMinute(t, func(job string) error {

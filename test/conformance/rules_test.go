@@ -388,7 +388,7 @@ func TestClient_Observe_ReportsEachLeaderAcrossOutage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer leadership.Release(context.Background())
+	defer func() { _ = leadership.Release(context.Background()) }()
 	awaitLeader("before")
 	f.restart(func() { <-time.After(longOutage) })
 	if err := leadership.SetValue(t.Context(), "after"); err != nil {

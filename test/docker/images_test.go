@@ -70,7 +70,7 @@ func ensureBaseImage(t *testing.T, name string, changes []string, add func(*laye
 	}
 	t.Cleanup(func() {
 		cancel() // abort the import, so that the next run finds no partial image
-		cmd.Wait()
+		_ = cmd.Wait()
 		mustRun(t, "docker", "image", "rm", "--force", name)
 	})
 	l := &layer{t: t, w: tar.NewWriter(in), added: map[string]bool{}}

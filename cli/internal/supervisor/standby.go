@@ -104,8 +104,11 @@ func (s standby) dismiss() {
 		return
 	}
 	s.send("exit")
-	exited := make(chan error, 1)
-	go func() { exited <- s.cmd.Wait() }()
+	exited := make(chan struct{})
+	go func() {
+		_ = s.cmd.Wait() // the standby has no work left, so its exit status does not matter
+		close(exited)
+	}()
 	select {
 	case <-exited:
 	case <-time.After(standbyExitTimeout):

@@ -21,7 +21,7 @@ func TestConn_LargeFullDuplexTransfer_Succeeds(t *testing.T) {
 		a := startNode(t, network, "a", managerFromSecrets(t, oldSecret))
 		b := startNode(t, network, "b", managerFromSecrets(t, oldSecret))
 		c := a.mustDial(b)
-		c.SetDeadline(time.Now().Add(3 * waitTimeout))
+		must(t, c.SetDeadline(time.Now().Add(3*waitTimeout)))
 		sent, got := make([]byte, 8<<20), make([]byte, 8<<20)
 		rand.Read(sent)
 		failed := make(chan error, 1)
@@ -67,7 +67,7 @@ func TestHandshake_ContextDone_Aborts(t *testing.T) {
 		} {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			left, right := net.Pipe()
-			go io.Copy(io.Discard, right)
+			go func() { _, _ = io.Copy(io.Discard, right) }()
 			began := time.Now()
 			_, err := shake(ctx, left)
 			if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "it is unresponsive") ||
@@ -81,7 +81,7 @@ func TestHandshake_ContextDone_Aborts(t *testing.T) {
 		left, right := net.Pipe()
 		go func() {
 			if c, err := tr.Server(ctx, right); err == nil {
-				io.Copy(c, c)
+				_, _ = io.Copy(c, c)
 			}
 		}()
 		c, err := tr.Client(ctx, left, "other")
@@ -109,8 +109,8 @@ func TestConn_TrafficIsEncrypted(t *testing.T) {
 				return
 			}
 			var captured bytes.Buffer
-			go func() { io.Copy(to, from); to.Close() }()
-			io.Copy(io.MultiWriter(from, &captured), to)
+			go func() { _, _ = io.Copy(to, from); to.Close() }()
+			_, _ = io.Copy(io.MultiWriter(from, &captured), to)
 			seen <- captured.Bytes()
 		}()
 		a := startNode(t, network, "a", s)

@@ -159,7 +159,7 @@ func startNode(t *testing.T, network *simnet.Net, name string, s peer.Security) 
 		t.Fatal(err)
 	}
 	n.mux = port
-	port.Handle(peer.KindForward, func(c net.Conn, _ peer.Hello) { io.Copy(c, c) })
+	port.Handle(peer.KindForward, func(c net.Conn, _ peer.Hello) { _, _ = io.Copy(c, c) })
 	t.Cleanup(func() { port.Close() })
 	return n
 }
@@ -190,8 +190,10 @@ func (n *testNode) mustDial(to *testNode) net.Conn {
 }
 
 func ping(c net.Conn) error {
-	c.SetDeadline(time.Now().Add(waitTimeout))
-	defer c.SetDeadline(time.Time{})
+	if err := c.SetDeadline(time.Now().Add(waitTimeout)); err != nil {
+		return err
+	}
+	defer func() { _ = c.SetDeadline(time.Time{}) }()
 	if _, err := c.Write([]byte("ping")); err != nil {
 		return err
 	}
@@ -205,7 +207,7 @@ func ping(c net.Conn) error {
 // mustBeClosed waits for a connection to be closed, discarding any data.
 func mustBeClosed(t *testing.T, c net.Conn) {
 	t.Helper()
-	c.SetReadDeadline(time.Now().Add(waitTimeout))
+	_ = c.SetReadDeadline(time.Now().Add(waitTimeout))
 	if _, err := io.Copy(io.Discard, c); errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Fatal("the connection is still open")
 	}

@@ -38,7 +38,9 @@ func TestServer_NonTLSBytes_AreRejectedAndLogged(t *testing.T) {
 			runSimulated(t, func(t *testing.T, network *simnet.Net) {
 				b := startNode(t, network, "b", managerFromSecrets(t, oldSecret))
 				c := dialRaw(t, b)
-				c.Write([]byte(sent))
+				if _, err := c.Write([]byte(sent)); err != nil {
+					t.Fatal(err)
+				}
 				mustBeClosed(t, c)
 				b.log.await(t, "WARN", "the TLS handshake with the caller failed", "not a sidelock node")
 			})
@@ -50,7 +52,8 @@ func TestServer_MalformedHandshake_IsRejected(t *testing.T) {
 	runSimulated(t, func(t *testing.T, network *simnet.Net) {
 		b := startNode(t, network, "b", managerFromSecrets(t, oldSecret))
 		c := dialRaw(t, b)
-		c.Write([]byte("\x16\x03\x01\x00\x05\x01\x00\x00\x01\x00")) // a ClientHello of one byte
+		_, err := c.Write([]byte("\x16\x03\x01\x00\x05\x01\x00\x00\x01\x00")) // a ClientHello of one byte
+		must(t, err)
 		mustBeClosed(t, c)
 		b.log.await(t, "WARN", "the TLS handshake with the caller failed", "not a sidelock node")
 	})
@@ -72,7 +75,9 @@ func TestServer_StalledHandshake_TimesOut(t *testing.T) {
 		a, b := startNode(t, network, "a", s), startNode(t, network, "b", s)
 		began := time.Now()
 		silent, half := dialRaw(t, b), dialRaw(t, b)
-		half.Write([]byte("\x16\x03\x01\x02\x00\x01\x00"))
+		if _, err := half.Write([]byte("\x16\x03\x01\x02\x00\x01\x00")); err != nil {
+			t.Fatal(err)
+		}
 		must(t, ping(a.mustDial(b)))
 		mustBeClosed(t, silent)
 		mustBeClosed(t, half)
@@ -91,7 +96,9 @@ func dialWithTLSConfig(t *testing.T, b *testNode, change func(*tls.Config)) erro
 	cfg := &tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{own}, NextProtos: []string{alpnProtocol}}
 	change(cfg)
 	c := tls.Client(dialRaw(t, b), cfg)
-	c.SetDeadline(time.Now().Add(waitTimeout))
+	if err := c.SetDeadline(time.Now().Add(waitTimeout)); err != nil {
+		return err
+	}
 	if err := c.Handshake(); err != nil {
 		return err
 	}
@@ -158,8 +165,8 @@ func TestServer_RejectedCaller_IsDrained(t *testing.T) {
 			}
 			defer bare.Close()
 			if c, err := caller.Client(t.Context(), bare, "called"); err == nil { // the client does not know yet that it was rejected
-				c.Write(make([]byte, 32<<10))
-				c.Read(make([]byte, 1))
+				_, _ = c.Write(make([]byte, 32<<10))
+				_, _ = c.Read(make([]byte, 1))
 			}
 		}()
 		bare, err := l.Accept()
@@ -201,11 +208,14 @@ func TestClient_NotAPeerPort_IsExplained(t *testing.T) {
 	}{
 		"HTTP":  {web((*httptest.Server).Start), []string{notPeerPort}},
 		"HTTPS": {web((*httptest.Server).StartTLS), []string{"uses TLS but is " + notPeerPort, "correct --join"}},
-		"greets first": {raw(func(c net.Conn) { c.Write([]byte("220 mail ready\r\n")); io.Copy(io.Discard, c) }),
+		"greets first": {raw(func(c net.Conn) {
+			_, _ = c.Write([]byte("220 mail ready\r\n"))
+			_, _ = io.Copy(io.Discard, c)
+		}),
 			[]string{notPeerPort}},
-		"closes": {raw(func(c net.Conn) { io.ReadFull(c, make([]byte, 50)); c.Close() }),
+		"closes": {raw(func(c net.Conn) { _, _ = io.ReadFull(c, make([]byte, 50)); c.Close() }),
 			[]string{"at its connection limit"}},
-		"sends nothing": {raw(func(c net.Conn) { io.Copy(io.Discard, c) }),
+		"sends nothing": {raw(func(c net.Conn) { _, _ = io.Copy(io.Discard, c) }),
 			[]string{"it is unresponsive", notPeerPort}},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -17,7 +17,7 @@ func TestDialViaRelay_BothEnds_VerifyEachOther(t *testing.T) {
 		// Only the relay trusts this node.
 		untrusted := startNode(t, network, "untrusted", managerFromSecrets(t, newSecret, oldSecret))
 		relay.mux.Handle(peer.KindRelay, func(c net.Conn, _ peer.Hello) {
-			relay.mux.ServeRelay(c, func(string) bool { return true })
+			_ = relay.mux.ServeRelay(c, func(string) bool { return true })
 		})
 		relay.mux.Registry().SetEndpoint("id-b", peer.Endpoint{Address: b.addr()})
 		through := func(n *testNode) error {

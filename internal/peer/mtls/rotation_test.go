@@ -158,7 +158,7 @@ func TestVerifyIdentity_HandshakeRacesReload_UsesNewCredentials(t *testing.T) {
 	old, new := managerFromSecrets(t, oldSecret), managerFromSecrets(t, newSecret)
 	left, right := net.Pipe()
 	defer left.Close()
-	go old.Client(t.Context(), left, "right")
+	go func() { _, _ = old.Client(t.Context(), left, "right") }()
 	s := managerFromSecrets(t, oldSecret)
 	c, err := s.Server(t.Context(), right)
 	must(t, err)

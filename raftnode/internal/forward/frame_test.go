@@ -147,8 +147,12 @@ func TestFrameWriter_OversizedResponse_KeepsConnectionOpen(t *testing.T) {
 	defer w.closeWithError(io.EOF)
 	huge := make([]byte, maxFrameSize)
 	go func() {
-		w.send(1, frameOK, huge)
-		w.send(2, frameOK, nil)
+		if err := w.send(1, frameOK, huge); err != nil {
+			t.Error(err)
+		}
+		if err := w.send(2, frameOK, nil); err != nil {
+			t.Error(err)
+		}
 	}()
 	in := bufio.NewReader(remote)
 	for i, want := range []byte{frameTooLarge, frameOK} {
@@ -170,8 +174,12 @@ func TestFrameWriter_QueuedResults_AreOvertakenByCommandsAndOtherCallers(t *test
 			w.sendResult(caller, resultFrame{id: uint64(id), payload: make([]byte, 100<<10), dequeued: func() { dequeued <- struct{}{} }})
 			synctest.Wait()
 		}
-		w.send(10, frameOK, nil)
-		w.send(11, frameOK, nil)
+		if err := w.send(10, frameOK, nil); err != nil {
+			t.Fatal(err)
+		}
+		if err := w.send(11, frameOK, nil); err != nil {
+			t.Fatal(err)
+		}
 		in := bufio.NewReader(remote)
 		for _, want := range []uint64{0, 10, 11, 1, 5} {
 			if id, _, _, err := readFrame(in); err != nil || id != want {

@@ -29,7 +29,7 @@ func (p *termProber) ProbeTerm(done func(term uint64)) {
 
 func (p *termProber) sendNextLocked() {
 	if p.inFlight, p.next = p.next, nil; p.inFlight != nil {
-		p.writer.send(0, frameTermProbe, nil)
+		_ = p.writer.send(0, frameTermProbe, nil) // a closed connection confirms no reads
 	}
 }
 

@@ -55,7 +55,7 @@ func workLoop(ctx context.Context, name string, terms []time.Duration, acquire f
 }
 
 func workForOneTenure(ctx context.Context, file *os.File, term time.Duration, h grant) error {
-	defer h.Release(context.Background())
+	defer func() { _ = h.Release(context.Background()) }()
 	end := time.Now().Add(term)
 	mayWork := func() bool { return h.Context().Err() == nil && ctx.Err() == nil && time.Now().Before(end) }
 	if err := work.WriteRecordsWhile(mayWork, file, h.Token()); err != nil {

@@ -119,12 +119,16 @@ func TestDelay_AddsLatencyInOneDirection(t *testing.T) {
 		a, b := connPair(t, n)
 		n.Delay("a", "b", 70*time.Millisecond)
 		start := time.Now()
-		a.Write([]byte("x"))
+		if _, err := a.Write([]byte("x")); err != nil {
+			t.Fatal(err)
+		}
 		mustRead(t, b, "x")
 		if d := time.Since(start); d != 70*time.Millisecond {
 			t.Fatalf("arrived after %v", d)
 		}
-		b.Write([]byte("y"))
+		if _, err := b.Write([]byte("y")); err != nil {
+			t.Fatal(err)
+		}
 		mustRead(t, a, "y")
 		if d := time.Since(start); d != 70*time.Millisecond {
 			t.Fatalf("the reverse direction was delayed: %v", d)
@@ -136,13 +140,19 @@ func TestCut_BlocksDataAndCloseUntilHealed(t *testing.T) {
 	runWithNet(t, func(t *testing.T, n *Net) {
 		a, b := connPair(t, n)
 		n.Cut("a", "b")
-		a.Write([]byte("late"))
+		if _, err := a.Write([]byte("late")); err != nil {
+			t.Fatal(err)
+		}
 		a.Close()
-		b.SetReadDeadline(time.Now().Add(time.Minute))
+		if err := b.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
+			t.Fatal(err)
+		}
 		if _, err := b.Read(make([]byte, 1)); err == nil || !err.(net.Error).Timeout() {
 			t.Fatalf("read through a cut: %v", err)
 		}
-		b.SetReadDeadline(time.Time{})
+		if err := b.SetReadDeadline(time.Time{}); err != nil {
+			t.Fatal(err)
+		}
 		n.Heal("a", "b")
 		mustRead(t, b, "late")
 	})
@@ -179,13 +189,17 @@ func TestCrash_HalfOpenConnection_IsResetAfterRestart(t *testing.T) {
 		if _, err := b.Read(make([]byte, 1)); err == nil {
 			t.Fatal("the crashed end still reads")
 		}
-		a.SetReadDeadline(time.Now().Add(keepAliveTimeout / 2))
+		if err := a.SetReadDeadline(time.Now().Add(keepAliveTimeout / 2)); err != nil {
+			t.Fatal(err)
+		}
 		if _, err := a.Read(make([]byte, 1)); err == nil || !err.(net.Error).Timeout() {
 			t.Fatalf("the peer noticed the crash: %v", err)
 		}
 		n.Restart("b")
-		a.SetReadDeadline(time.Time{})
-		a.Write([]byte("still there?"))
+		if err := a.SetReadDeadline(time.Time{}); err != nil {
+			t.Fatal(err)
+		}
+		_, _ = a.Write([]byte("still there?"))
 		if _, err := a.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 			t.Fatalf("writing to a forgotten connection: %v", err)
 		}
@@ -202,11 +216,15 @@ func TestCrash_IdleConnection_ClosesAfterKeepAlive(t *testing.T) {
 				near, _ := connPair(t, n)
 				n.Crash("b")
 				if sends {
-					near.Write([]byte("x"))
+					if _, err := near.Write([]byte("x")); err != nil {
+						t.Fatal(err)
+					}
 				}
 				start := time.Now()
-				near.SetReadDeadline(start.Add(time.Hour))
-				near.Read(make([]byte, 1))
+				if err := near.SetReadDeadline(start.Add(time.Hour)); err != nil {
+					t.Fatal(err)
+				}
+				_, _ = near.Read(make([]byte, 1))
 				if took := time.Since(start); !sends && took != keepAliveTimeout || sends && took != time.Hour {
 					t.Errorf("the connection closed after %v", took)
 				}
@@ -233,7 +251,7 @@ func TestKill_OtherConnectionsDeliverNothingMeanwhile(t *testing.T) {
 	runWithNet(t, func(t *testing.T, n *Net) {
 		a, b := connPair(t, n)
 		n.stopHost(n.killedHosts, "b", func(*duplex) {}) // Kill, before it reaches this connection
-		go b.Write([]byte("x"))
+		go func() { _, _ = b.Write([]byte("x")) }()
 		if _, err := a.Read(make([]byte, 1)); err == nil {
 			t.Error("received data from a killed host")
 		}
