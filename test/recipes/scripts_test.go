@@ -85,7 +85,12 @@ func TestHoldScript_CannotConnectAtStart_Exits69(t *testing.T) {
 	cluster := testcluster.Start(t, 1)
 	untrusted := httptest.NewTLSServer(http.NotFoundHandler())
 	t.Cleanup(untrusted.Close)
-	for name, server := range map[string]string{"refused": "http://127.0.0.1:1", "untrusted": untrusted.URL} {
+	for name, server := range map[string]string{
+		"refused":     "http://127.0.0.1:1",
+		"untrusted":   untrusted.URL,
+		"invalid URL": "http://localhost:99999",
+		"peer port":   "http://" + cluster.Nodes[0].Peer,
+	} {
 		t.Run(name, func(t *testing.T) {
 			term := openTerminal(t, cluster, "SIDELOCK_SERVER="+server)
 			const firstLines = `grep --line-buffered -E '^(curl: |echo |working)'` // a certificate error has several
