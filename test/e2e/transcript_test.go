@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -140,6 +141,9 @@ func (s *transcriptShell) compare(p transcriptStep, j *shellJob) error {
 		}
 		want, got = wantBody, gotBody
 	}
+	if strings.HasSuffix(p.command, "/v1/pipeline") {
+		want, got = streamToArray(want), streamToArray(got)
+	}
 	trial := s.bound.clone()
 	if err := trial.match(want, got); err != nil {
 		return fmt.Errorf("%w\ncame:  %s", err, got)
@@ -185,4 +189,12 @@ func (s *transcriptShell) wantNoBackgroundJobs() {
 	if len(s.background) > 0 {
 		s.t.Errorf("the page never waits for its background jobs")
 	}
+}
+
+// streamToArray turns lines of JSON into one array. It omits keepalive events, which depend on timing.
+func streamToArray(stream string) string {
+	lines := slices.DeleteFunc(strings.Split(strings.TrimSpace(stream), "\n"), func(line string) bool {
+		return strings.Contains(line, `"event":"keepalive"`)
+	})
+	return "[" + strings.Join(lines, ",") + "]"
 }
