@@ -89,7 +89,7 @@ func TestHoldScript_CannotConnectAtStart_Exits69(t *testing.T) {
 		"refused":     "http://127.0.0.1:1",
 		"untrusted":   untrusted.URL,
 		"invalid URL": "http://localhost:99999",
-		"peer port":   "http://" + cluster.Nodes[0].Peer,
+		"not HTTP":    "http://" + cluster.Nodes[0].Peer, // the peer port responds in its own protocol
 	} {
 		t.Run(name, func(t *testing.T) {
 			term := openTerminal(t, cluster, "SIDELOCK_SERVER="+server)
