@@ -175,7 +175,7 @@ func TestAddressList_HostAndTLS_UseNameOfEntryInUse(t *testing.T) {
 					t.Errorf("%s: the host is %q: %v", method, got.Host, err)
 				}
 			}
-			req, err := c.newPipelineRequest(t.Context(), "/v1/pipeline", strings.NewReader("\n"))
+			req, err := c.newPipelineRequest(t.Context(), strings.NewReader("\n"))
 			if err != nil {
 				t.Fatal(err)
 			}
