@@ -45,14 +45,11 @@ func newTestBalancer(unreachable string, hosts ...string) *balancer {
 }
 
 // setKnownAddrs makes ips the known addresses of the first server, in this order.
-func (b *balancer) setKnownAddrs(ips ...string) *[]endpoint {
-	addrs := new([]endpoint)
+func (b *balancer) setKnownAddrs(ips ...string) {
 	for _, ip := range ips {
-		*addrs = append(*addrs, endpoint{b.servers[0], ip})
+		b.endpoints = append(b.endpoints, endpoint{b.servers[0], ip})
 	}
 	b.servers[0].ips.Store(&ips)
-	b.addrs.Store(addrs)
-	return addrs
 }
 
 // dialedAddress dials and returns the address that it connected to.
@@ -64,10 +61,7 @@ func (b *balancer) dialedAddress(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if wrapped, ok := conn.(*serverConn); ok {
-		conn = wrapped.Conn
-	}
-	return conn.(dialedConn).address
+	return conn.(*endpointConn).Conn.(dialedConn).address
 }
 
 func TestDial_MultipleAddresses_SpreadsClients(t *testing.T) {

@@ -70,7 +70,7 @@ func TestNew_SecretInAddress_IsOmittedFromError(t *testing.T) {
 // Closing a connection releases the locks held through it, and an HTTP proxy may close connections at any time.
 func TestTransport_ProxyInEnvironment_IsNotUsed(t *testing.T) {
 	for _, socket := range []string{"", "/run/x.sock"} {
-		if newBalancer(socket).transport.Proxy != nil {
+		if newBalancer(socket).currentTransport().Proxy != nil {
 			t.Errorf("socket %q: a proxy may be used", socket)
 		}
 	}
