@@ -26,6 +26,7 @@ class Release {
   #params;
   #wasOverdue; // only the cluster can tell whether the lock was held until the work stopped
   #timeout;
+  #startedAt = now();
   #elapsed = 0; // excludes pauses of the process
   #attempts = 0;
   #canceled = false;
@@ -107,7 +108,9 @@ class Release {
       this.#session.warn(`${hold.label}: failed to report the result of round ${hold.round}; retrying`);
     }
     if (this.#timeout === MAX_OUTAGE_MS && time >= this.#session.closeDeadline) this.#timeout = RELEASE_TIMEOUT_MS;
-    if (!this.inBackground && this.#elapsed > this.#timeout) this.#continueInBackground();
+    const triesEachAddress = this.#timeout === RELEASE_TIMEOUT_MS && time < this.#session.closeDeadline;
+    const extraTime = triesEachAddress && !this.inBackground ? this.#session.failoverTime(this.#startedAt) : 0;
+    if (!this.inBackground && this.#elapsed > this.#timeout + extraTime) this.#continueInBackground();
     else if (this.#elapsed > MAX_OUTAGE_MS + hold.ttl) this.finish();
   }
 

@@ -245,6 +245,7 @@ test("a lock is kept and released without free file descriptors, and an idle cli
 });
 
 test("a lookup that hangs does not block the other entries of a list", async (t) => {
+  t.mock.method(Math, "random", () => 0.5); // keeps the order of the list
   const { lookup } = dns;
   t.mock.method(dns, "lookup", (host, ...rest) => host === "hung.test" || lookup(host, ...rest));
   const server = `http://hung.test,${process.env.SIDELOCK_SERVER}`;

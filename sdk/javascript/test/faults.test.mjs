@@ -306,7 +306,7 @@ test("reads stay with the address that works, even if DNS reorders the addresses
     setImmediate(callback, null, addresses.map((address) => ({ address, family: 4 })));
     addresses.reverse();
   });
-  const { client } = newClient(t, { server: `http://locks.test:${port}` });
+  const { client } = newClient(t, { server: `http://locks.test:${port}`, retryTimeout: "0s" });
   for (let i = 0; i < 6; i++) await client.getLeader("mail");
   assert.equal(failures, 1);
 });
@@ -336,6 +336,7 @@ function fakeLookups(t, hangs) {
 }
 
 test("a name that hangs is looked up only once, however many requests try it", async (t) => {
+  t.mock.method(Math, "random", () => 0.5); // keeps the order of the list
   const { address } = await startFakeSidecar(t);
   const hosts = fakeLookups(t, (host) => host === "hung.test");
   const { client } = newClient(t, { server: `http://hung.test,http://good.test:${address.split(":")[1]}` });
@@ -349,6 +350,7 @@ test("a name that hangs is looked up only once, however many requests try it", a
 });
 
 test("a holder returns to the last known address of an entry while two lookups hang", async (t) => {
+  t.mock.method(Math, "random", () => 0.5); // keeps the order of the list
   const hold = (request) => [grantFor(request, { ttl_ms: 600_000, valid_for_ms: 600_000 })];
   const { address, received } = await startFakeSidecar(t, { hold });
   let isSlow = false;

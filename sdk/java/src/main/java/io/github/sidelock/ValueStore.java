@@ -100,7 +100,11 @@ final class ValueStore {
         try (connection) {
             connection.connect(true, READ_TIMEOUT_MILLIS);
             connected = true;
-            return connection.exchange(method, path, body);
+            var response = connection.exchange(method, path, body);
+            if (response.isTransient()) {
+                manager.endpoint.avoid(connection.address());
+            }
+            return response;
         } catch (IOException e) {
             maybeWritten |= connected;
             manager.endpoint.avoid(connection.address());
