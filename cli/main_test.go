@@ -37,6 +37,7 @@ func TestMain(m *testing.M) {
 	os.Setenv("PATH", os.Getenv("PATH")+":/usr/bin:/bin")
 	// With the race detector, each process that a test starts would otherwise sleep for a second before it exits.
 	os.Setenv("GORACE", "atexit_sleep_ms=0 "+os.Getenv("GORACE"))
+	net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: dialFakeDNS}
 	testenv.RestoreIgnoredSignals()
 	cobra.EnableCommandSorting = false // as Main does
 	testenv.SetDefaultParallelism(10)

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -28,8 +27,7 @@ func (s *statusCommand) checkReadiness(ctx context.Context, inv *invocation) err
 	if err != nil {
 		return err
 	}
-	_, err = readLocal(ctx, inv, func(ctx context.Context) (json.RawMessage, error) { return cl.GetJSON(ctx, "/readyz", nil) })
-	if err != nil {
+	if err := inv.checkEndpoint(ctx, cl, "/readyz", nil); err != nil {
 		return err
 	}
 	inv.out.printLine("ready")

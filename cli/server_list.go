@@ -6,9 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
+	"net/url"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/cli/internal/display"
@@ -21,6 +25,29 @@ func (f *clientFlags) requireOneServer(inv *invocation, what string) error {
 		return nil
 	}
 	return inv.flags.Errorf("server", "%s applies to one node, so it does not accept a list; pass that node's address", what)
+}
+
+// addressLookupTimeout bounds the DNS lookups of [invocation.countAddresses].
+const addressLookupTimeout = 500 * time.Millisecond
+
+// countAddresses returns the number of addresses between which the client fails over. As in the client, localhost is one
+// address. So is a name that cannot be resolved in time.
+func (inv *invocation) countAddresses(ctx context.Context) int {
+	ctx, cancel := context.WithTimeout(ctx, inv.host.timeout(addressLookupTimeout))
+	defer cancel()
+	var count atomic.Int64
+	var wg sync.WaitGroup
+	for entry := range strings.SplitSeq(inv.serverURL, ",") {
+		wg.Go(func() {
+			var ips []string
+			if u, err := url.Parse(entry); err == nil && u.Scheme != "unix" && u.Hostname() != "localhost" {
+				ips, _ = net.DefaultResolver.LookupHost(ctx, u.Hostname())
+			}
+			count.Add(int64(max(1, len(ips))))
+		})
+	}
+	wg.Wait()
+	return int(count.Load())
 }
 
 // serverStatus is the result of asking one entry of --server for its view of the cluster.

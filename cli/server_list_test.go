@@ -1,15 +1,31 @@
 package cli
 
 import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
+	"strconv"
 	"strings"
-	"sync/atomic"
+	"sync"
+	"syscall"
 	"testing"
+	"testing/synctest"
+	"time"
 
+	"github.com/sidelock/sidelock/cli/internal/supervisor"
 	"github.com/sidelock/sidelock/server/config"
+	"github.com/sidelock/sidelock/test/support/testenv"
+	"golang.org/x/net/dns/dnsmessage"
 )
 
 // deadServer is an address at which nothing listens.
@@ -78,29 +94,190 @@ func TestServerList_EntryIsDown_UsesAnother(t *testing.T) {
 	}
 }
 
-// The sidecar that gets the first request hangs. If the machine is too slow for the timeout, the test tries a longer one.
-func TestServerList_EntryHangs_UsesAnother(t *testing.T) {
-	t.Parallel()
-	host := newFakeHost()
-	for host.timeoutOverride = testRetryTimeout; ; host.timeoutOverride *= 4 {
-		var hung atomic.Value
-		handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if hung.CompareAndSwap(nil, r.Host); hung.Load() == r.Host {
-				<-r.Context().Done()
-				return
+// nodeState is how a node of [serveNodes] behaves.
+type nodeState int
+
+const (
+	nodeHealthy  nodeState = iota
+	nodeCutOff             // knows no Raft leader, and has an old lock in its replica
+	nodeStopping           // is unavailable although it knows the Raft leader
+	nodeFrozen
+)
+
+// serveNodes starts a node for each state, and returns a value for --server: a list or one DNS name, which also has a dead
+// address. The client picks addresses at random, so the nodes take on the states in the order in which they are contacted.
+func serveNodes(t *testing.T, useDNS bool, states ...nodeState) string {
+	var mu sync.Mutex
+	var contacted []net.Addr
+	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		addr := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
+		mu.Lock()
+		i := slices.IndexFunc(contacted, func(a net.Addr) bool { return a.String() == addr.String() })
+		if i < 0 {
+			i, contacted = len(contacted), append(contacted, addr)
+		}
+		mu.Unlock()
+		respondAsNode(w, r, states[i])
+	})
+	prefix, port := fmt.Sprintf("127.%d.%d.", 1+rand.IntN(254), rand.IntN(256)), "0"
+	var urls, labels []string
+	for i := range len(states) + 1 {
+		ip := prefix + strconv.Itoa(i+1)
+		if i < len(states) {
+			l, err := net.Listen("tcp", net.JoinHostPort(ip, port))
+			if errors.Is(err, syscall.EADDRNOTAVAIL) {
+				testenv.Unavailable(t, "this system has only one loopback address")
+			} else if err != nil {
+				t.Fatal(err)
 			}
-			respond(w, 200, clusterJSON(leaderOne, "0", voterOne))
-		})
-		a, b := httptest.NewServer(handler), httptest.NewServer(handler)
-		t.Cleanup(a.Close)
-		t.Cleanup(b.Close)
-		out := invokeOnHost(t, host, nil, "member", "list", "--server", a.URL+","+b.URL)
-		if out.code == ExitOK {
+			_, port, _ = net.SplitHostPort(l.Addr().String())
+			server := &httptest.Server{Listener: l, Config: &http.Server{Handler: handler}}
+			server.Start()
+			t.Cleanup(func() { server.CloseClientConnections(); server.Close() })
+		}
+		urls, labels = append(urls, "http://"+ip+":"+port), append(labels, strings.ReplaceAll(ip, ".", "-"))
+	}
+	if useDNS {
+		return "http://" + strings.Join(labels, ".") + ".test:" + port
+	}
+	return strings.Join(urls, ",")
+}
+
+// respondAsNode serves the lock "current" from the cluster, and the lock "outdated" from an unavailable node's replica.
+func respondAsNode(w http.ResponseWriter, r *http.Request, state nodeState) {
+	const unavailableJSON = `{"state":"unavailable","message":"unavailable: no majority","available":false}`
+	cluster, lock := clusterJSON(leaderOne, "0", voterOne), "current"
+	if state != nodeHealthy {
+		cluster, lock = strings.Replace(cluster, healthyJSON, unavailableJSON, 1), "outdated"
+	}
+	switch path := r.URL.Path; {
+	case state == nodeFrozen:
+		<-r.Context().Done()
+	case path == "/v1/cluster":
+		respond(w, 200, cluster)
+	case path == "/v1/cluster/leader" && state != nodeCutOff:
+		respond(w, 200, `{"raft_leader":`+leaderOne+`,"term":3}`)
+	case state != nodeHealthy && r.URL.Query().Get("consistency") != "local":
+		respond(w, 503, `{"code":"no_leader","title":"No Raft leader","status":503}`)
+	case path == "/readyz":
+		respond(w, 200, `{"ready":true}`)
+	default:
+		respond(w, 200, `{"locks":[`+strings.ReplaceAll(nightlyHeld, "nightly", lock)+`],"next":null}`)
+	}
+}
+
+// dialFakeDNS connects to a DNS server that resolves 127-0-0-1.127-0-0-2.test to those two addresses, and knows only
+// names of that form.
+func dialFakeDNS(context.Context, string, string) (net.Conn, error) {
+	conn, server := net.Pipe()
+	go func() {
+		defer server.Close()
+		const lengthBytes = 2
+		var m dnsmessage.Message
+		query := make([]byte, 1024)
+		if n, err := server.Read(query); err != nil || m.Unpack(query[lengthBytes:n]) != nil {
 			return
 		}
-		if host.timeoutOverride > testTimeout/4 {
-			t.Fatalf("exit code %d: %s", out.code, out.stderr)
+		m.Response, m.Authoritative = true, true
+		q := m.Questions[0]
+		for label := range strings.SplitSeq(q.Name.String(), ".") {
+			if ip, err := netip.ParseAddr(strings.ReplaceAll(label, "-", ".")); err == nil && q.Type == dnsmessage.TypeA {
+				m.Answers = append(m.Answers, dnsmessage.Resource{
+					Header: dnsmessage.ResourceHeader{Name: q.Name, Class: q.Class},
+					Body:   &dnsmessage.AResource{A: ip.As4()},
+				})
+			}
 		}
+		if response, err := m.Pack(); err == nil { // after a failed write, the lookup fails
+			_, _ = server.Write(append(binary.BigEndian.AppendUint16(nil, uint16(len(response))), response...))
+		}
+	}()
+	return conn, nil
+}
+
+func TestSeveralAddresses_ShowLocalViewOnlyIfNoneIsAvailable(t *testing.T) {
+	t.Parallel()
+	const label = "showing the sidecar's last known state"
+	for name, states := range map[string][]nodeState{
+		"cut off":             {nodeCutOff, nodeCutOff, nodeHealthy},
+		"stopping":            {nodeStopping, nodeHealthy},
+		"frozen":              {nodeFrozen, nodeFrozen, nodeHealthy},
+		"cut off and frozen":  {nodeCutOff, nodeFrozen, nodeHealthy},
+		"all cut off":         {nodeCutOff, nodeCutOff},
+		"none is available":   {nodeFrozen, nodeCutOff, nodeFrozen},
+		"stopping, no quorum": {nodeCutOff, nodeStopping},
+	} {
+		type result struct {
+			code int
+			text string
+		}
+		results := map[string]result{
+			"locks":                     {ExitOK, "current"},
+			"locks --output json":       {ExitOK, "current"},
+			"member list --output json": {ExitOK, "all is well"},
+		}
+		if !slices.Contains(states, nodeHealthy) {
+			results = map[string]result{"locks": {ExitOK, label}, "member list --output json": {ExitOK, "no majority"}}
+			if !slices.Contains(states, nodeFrozen) { // which would take the client's full timeout
+				results["locks --output json"] = result{ExitFailed, "no_leader"}
+			}
+		}
+		for command, want := range results {
+			for _, useDNS := range []bool{false, true} {
+				t.Run(fmt.Sprintf("%s/%s/dns=%t", name, command, useDNS), func(t *testing.T) {
+					t.Parallel()
+					// If the machine is too slow for the timeout, the test tries a longer one.
+					host := newFakeHost()
+					for host.timeoutOverride = 2 * testRetryTimeout; ; host.timeoutOverride *= 4 {
+						env := []string{"SIDELOCK_SERVER=" + serveNodes(t, useDNS, states...)}
+						out := invokeOnHost(t, host, env, strings.Fields(command)...)
+						text := out.stdout + out.stderr
+						if out.code == want.code && strings.Contains(text, want.text) &&
+							strings.Contains(text, "outdated") == (want.text == label) &&
+							strings.Contains(text, label) == (want.text == label) {
+							return
+						}
+						if host.timeoutOverride > testTimeout/16 {
+							t.Fatalf("exit code %d, want %d and %q:\n%s", out.code, want.code, want.text, text)
+						}
+					}
+				})
+			}
+		}
+	}
+}
+
+// slowGrant is a grant whose release succeeds after a delay, as it does when the client has to fail over.
+type slowGrant struct {
+	grant
+	delay    time.Duration
+	released bool
+}
+
+func (g *slowGrant) ReleaseStalled(ctx context.Context) error { return g.Release(ctx) }
+
+func (g *slowGrant) Release(ctx context.Context) error {
+	select {
+	case <-time.After(g.delay):
+		g.released = true
+	case <-ctx.Done():
+	}
+	return ctx.Err()
+}
+
+func TestRelease_SeveralAddresses_LeavesTimeToTryEach(t *testing.T) {
+	t.Parallel()
+	const addresses, attemptTimeout = 7, 2500 * time.Millisecond
+	for _, signaled := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			inv := &invocation{stderr: io.Discard, serverURL: strings.Repeat(deadServer+",", addresses-1) + deadServer}
+			h := &holdRunner{invocation: inv, progress: newProgressReporter(inv, nil), names: []string{"nightly"}}
+			defer h.progress.out.Flush()
+			g := &slowGrant{delay: (addresses - 1) * attemptTimeout}
+			if h.release(g, supervisor.Result{StopRequested: signaled}); !g.released {
+				t.Errorf("signaled: %t: the release was canceled before it reached the last address", signaled)
+			}
+		})
 	}
 }
 
