@@ -418,6 +418,23 @@ func TestFailover_WriteIsNotIdempotent_OnlyNextRequestMoves(t *testing.T) {
 	})
 }
 
+// `sidelock lock renew` must reach another node within the default TTL.
+func TestFailover_NodeFrozen_OnlyMemberRemovalWaitsLonger(t *testing.T) {
+	for path, want := range map[string]time.Duration{
+		"/v1/locks/a":           responseTimeout,
+		"/v1/cluster/members/a": responseTimeout + memberRemovalExtraTimeout,
+	} {
+		runFaultyCluster(t, faultyClusterAddresses["list"], func(t *testing.T, fc *faultyCluster) {
+			fc.fail(1, faultFrozen)
+			start := time.Now()
+			err := fc.client.Do(background, http.MethodDelete, path, nil, new(any))
+			if took := time.Since(start).Truncate(time.Second); err != nil || took != want {
+				t.Errorf("%s: got %v after %v, want success after %v", path, err, took, want)
+			}
+		})
+	}
+}
+
 func TestFailover_CallersDeadline_EndsRetries(t *testing.T) {
 	runFaultyCluster(t, faultyClusterAddresses["list"], func(t *testing.T, fc *faultyCluster) {
 		fc.fail(3, faultCutOff)
