@@ -144,11 +144,11 @@ func newRemoteClient(t *testing.T, nodes []string, dial func(ctx context.Context
 		t.Fatal(err)
 	}
 	balancer := reflect.ValueOf(c).Elem().FieldByName("balancer").Elem()
+	transport.next = reflect.NewAt(balancer.Type(), balancer.Addr().UnsafePointer()).Interface().(pooledTransport)
 	field := func(name string) any {
 		f := balancer.FieldByName(name)
 		return reflect.NewAt(f.Type(), f.Addr().UnsafePointer()).Interface()
 	}
-	transport.next = field("transport").(*http.Transport)
 	*field("lookupHost").(*func(context.Context, string) ([]string, error)) = func(context.Context, string) ([]string, error) {
 		return slices.Clone(nodes), nil
 	}
@@ -161,7 +161,12 @@ func newRemoteClient(t *testing.T, nodes []string, dial func(ctx context.Context
 }
 
 // forwardedTransport makes a node treat a client as remote, even if it connects over loopback.
-type forwardedTransport struct{ next *http.Transport }
+type forwardedTransport struct{ next pooledTransport }
+
+type pooledTransport interface {
+	http.RoundTripper
+	CloseIdleConnections()
+}
 
 func (f *forwardedTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	req = req.Clone(req.Context())
