@@ -268,14 +268,22 @@ func (g *slowGrant) Release(ctx context.Context) error {
 func TestRelease_SeveralAddresses_LeavesTimeToTryEach(t *testing.T) {
 	t.Parallel()
 	const addresses, attemptTimeout = 7, 2500 * time.Millisecond
-	for _, signaled := range []bool{false, true} {
+	for _, tt := range []struct {
+		signaled     bool
+		failed       time.Duration // addresses
+		wantReleased bool
+	}{
+		{false, addresses - 1, true},
+		{true, addresses / 2, true},
+		{true, addresses - 1, false}, // whoever sent the signal is waiting
+	} {
 		synctest.Test(t, func(t *testing.T) {
 			inv := &invocation{stderr: io.Discard, serverURL: strings.Repeat(deadServer+",", addresses-1) + deadServer}
 			h := &holdRunner{invocation: inv, progress: newProgressReporter(inv, nil), names: []string{"nightly"}}
 			defer h.progress.out.Flush()
-			g := &slowGrant{delay: (addresses - 1) * attemptTimeout}
-			if h.release(g, supervisor.Result{StopRequested: signaled}); !g.released {
-				t.Errorf("signaled: %t: the release was canceled before it reached the last address", signaled)
+			g := &slowGrant{delay: tt.failed * attemptTimeout}
+			if h.release(g, supervisor.Result{StopRequested: tt.signaled}); g.released != tt.wantReleased {
+				t.Errorf("%+v: released is %t", tt, g.released)
 			}
 		})
 	}
