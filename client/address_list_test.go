@@ -73,7 +73,7 @@ func TestDial_AddressList_SpreadsClientsAndVisitsEachSidecarOnce(t *testing.T) {
 			var visited []string
 			for range want {
 				visited = append(visited, lb.dialedAddress(t))
-				lb.failOver(lb.endpoints[0])
+				lb.failOver(lb.endpoints[0], nil)
 			}
 			if slices.Sort(visited); !slices.Equal(visited, want) {
 				t.Fatalf("visited %v, want %v", visited, want)

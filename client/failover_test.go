@@ -29,9 +29,11 @@ import (
 type nodeFault string
 
 const (
-	faultKilled nodeFault = "killed"
-	faultFrozen nodeFault = "frozen"  // accepts connections, and responds to nothing
-	faultCutOff nodeFault = "cut off" // responds to keepalives, and rejects other requests after cutOffRejectionDelay
+	faultKilled       nodeFault = "killed"
+	faultDropsPackets nodeFault = "drops packets" // affects only new connections
+	faultOverloaded   nodeFault = "overloaded"    // rejects every twentieth request, starting with the first
+	faultFrozen       nodeFault = "frozen"        // accepts connections, and responds to nothing
+	faultCutOff       nodeFault = "cut off"       // responds to keepalives, and rejects other requests after cutOffRejectionDelay
 )
 
 const cutOffRejectionDelay = 5 * time.Second
@@ -50,6 +52,8 @@ type faultyCluster struct {
 	order    []string       // the nodes, in the order in which the client tries them
 	served   map[string]int // by operation or HTTP method; counts only the requests that have succeeded
 	rejected map[string]int // by node
+	requests int            // while overloaded
+	dials    int
 }
 
 // runFaultyCluster runs f with a client for the address, whose host is either "all" or a list of "n1", "n2" and "n3".
@@ -103,6 +107,7 @@ func (fc *faultyCluster) startNode(t *testing.T, node string, tlsConfig *tls.Con
 
 func (fc *faultyCluster) dial(ctx context.Context, _, address string) (net.Conn, error) {
 	fc.mu.Lock()
+	fc.dials++
 	if fc.order == nil {
 		fc.client.balancer.mu.Lock()
 		for _, e := range fc.client.balancer.endpoints {
@@ -111,8 +116,14 @@ func (fc *faultyCluster) dial(ctx context.Context, _, address string) (net.Conn,
 		fc.client.balancer.mu.Unlock()
 	}
 	fc.mu.Unlock()
-	if node, _, _ := net.SplitHostPort(address); fc.hasFault(node, faultKilled) {
+	switch node, _, _ := net.SplitHostPort(address); {
+	case ctx.Err() != nil:
+		return nil, &net.OpError{Op: "dial", Err: ctx.Err()}
+	case fc.hasFault(node, faultKilled):
 		return nil, &net.OpError{Op: "dial", Err: errors.New("connection refused")}
+	case fc.hasFault(node, faultDropsPackets):
+		sleep(ctx, dialTimeout)
+		return nil, &net.OpError{Op: "dial", Err: context.DeadlineExceeded}
 	}
 	return fc.network.Host("client").Dial(ctx, address)
 }
@@ -148,8 +159,17 @@ func (fc *faultyCluster) apply(node, op string) *api.Problem {
 		time.Sleep(cutOffRejectionDelay)
 		counts, key, problem = fc.rejected, node, &api.Problem{Status: http.StatusServiceUnavailable, Code: api.CodeNoLeader}
 	}
+	overloaded := fc.hasFault(node, faultOverloaded)
+	if overloaded {
+		time.Sleep(20*time.Millisecond + time.Duration(fc.count(op)%17)*time.Millisecond) // keeps requests in flight
+	}
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
+	if overloaded {
+		if fc.requests++; fc.requests%20 == 1 {
+			counts, key, problem = fc.rejected, node, &api.Problem{Status: http.StatusTooManyRequests, Code: api.CodeOverloaded}
+		}
+	}
 	counts[key]++
 	return problem
 }
@@ -407,15 +427,75 @@ func TestFailover_ConcurrentRequests_EachTriesFailedNodeOnce(t *testing.T) {
 }
 
 func TestFailover_WriteIsNotIdempotent_OnlyNextRequestMoves(t *testing.T) {
-	runFaultyCluster(t, faultyClusterAddresses["list"], func(t *testing.T, fc *faultyCluster) {
-		fc.fail(1, faultFrozen)
-		for writes, want := range []error{ErrOutcomeUnknown, nil} {
-			err := fc.client.Do(background, http.MethodPut, "/v1/values/a", nil, new(any))
-			if got := fc.count(http.MethodPut); !errors.Is(err, want) || got != writes {
-				t.Errorf("got %v and %d writes, want %v and %d", err, got, want, writes)
+	for path, method := range map[string]string{
+		"/v1/values/a":    http.MethodPut,
+		"/v1/locks/a":     http.MethodPost,
+		"/v1/locks":       http.MethodPost,
+		"/v1/elections/a": http.MethodPost,
+		"/v1/leases":      http.MethodPost,
+		"/v1/rounds":      http.MethodDelete,
+	} {
+		runFaultyCluster(t, faultyClusterAddresses["list"], func(t *testing.T, fc *faultyCluster) {
+			fc.fail(1, faultFrozen)
+			for writes, want := range []error{ErrOutcomeUnknown, nil} {
+				err := fc.client.Do(background, method, path, nil, new(any))
+				if got := fc.count(method); !errors.Is(err, want) || got != writes {
+					t.Errorf("%s: got %v and %d writes, want %v and %d", path, err, got, want, writes)
+				}
 			}
+		})
+	}
+}
+
+// The dial outlives its request, and the failover then cancels it.
+func TestFailover_DeadlineShorterThanDial_NextRequestMoves(t *testing.T) {
+	runFaultyCluster(t, faultyClusterAddresses["list"], func(t *testing.T, fc *faultyCluster) {
+		fc.fail(1, faultDropsPackets)
+		for _, want := range []error{context.DeadlineExceeded, nil} {
+			ctx, cancel := context.WithTimeout(background, dialFallbackDelay/2)
+			if _, err := fc.client.GetElection(ctx, "a"); !errors.Is(err, want) {
+				t.Errorf("got %v, want %v", err, want)
+			}
+			cancel()
+			time.Sleep(time.Second)
 		}
 	})
+}
+
+// The next node may be worse, and a hold that has moved there gets no renewals until that node rejects it.
+func TestFailover_ReleaseRejected_OtherHoldsStay(t *testing.T) {
+	runFaultyCluster(t, faultyClusterAddresses["list"], func(t *testing.T, fc *faultyCluster) {
+		kept, err1 := fc.client.Lock(background, "a", LockOptions{})
+		released, err2 := fc.client.Lock(background, "b", LockOptions{})
+		if err := errors.Join(err1, err2); err != nil {
+			t.Fatal(err)
+		}
+		fc.fail(1, faultOverloaded)
+		err := released.Release(background)
+		if time.Sleep(time.Minute); err != nil || fc.count(http.MethodDelete) != 1 || fc.count("resume") != 0 {
+			t.Errorf("got %v and the requests %v, want one DELETE and no resume", err, fc.served)
+		}
+		_ = kept.Release(background)
+	})
+}
+
+func TestFailover_Overloaded_KeepsMostConnections(t *testing.T) {
+	for _, address := range []string{"http://n1:1", faultyClusterAddresses["list"]} {
+		runFaultyCluster(t, address, func(t *testing.T, fc *faultyCluster) {
+			fc.fail(3, faultOverloaded)
+			var readers sync.WaitGroup
+			for range 16 {
+				readers.Go(func() {
+					for range 100 {
+						_, _ = fc.client.GetElection(background, "a")
+					}
+				})
+			}
+			if readers.Wait(); fc.dials > fc.requests/3 {
+				t.Errorf("%s: %d connections for %d requests", address, fc.dials, fc.requests)
+			}
+		})
+	}
 }
 
 // `sidelock lock renew` must reach another node within the default TTL.
@@ -448,18 +528,21 @@ func TestFailover_CallersDeadline_EndsRetries(t *testing.T) {
 	})
 }
 
-// A reader gives up on a silent stream by canceling its request.
-func TestFailover_StreamGoesSilent_NextStreamUsesAnotherNode(t *testing.T) {
-	runFaultyCluster(t, faultyClusterAddresses["list"], func(t *testing.T, fc *faultyCluster) {
-		for i := range 2 {
-			var body strings.Builder
-			ctx, cancel := context.WithTimeout(background, time.Minute)
-			err := fc.client.Do(ctx, http.MethodGet, "/v1/events", nil, &body)
-			if cancel(); !strings.Contains(body.String(), fc.order[i]) {
-				t.Errorf("stream %d: got %q, %v, want a response of %s", i, body.String(), err, fc.order[i])
+// A reader gives up on a silent stream with a timeout. One that merely stops has no reason to distrust the node.
+func TestFailover_StreamEndedByReader_MovesOnlyAfterTimeout(t *testing.T) {
+	for cause, moves := range map[error]int{context.DeadlineExceeded: 1, context.Canceled: 0} {
+		runFaultyCluster(t, faultyClusterAddresses["list"], func(t *testing.T, fc *faultyCluster) {
+			for i := range 2 {
+				var body strings.Builder
+				ctx, cancel := context.WithCancelCause(background)
+				time.AfterFunc(time.Minute, func() { cancel(cause) })
+				err := fc.client.Do(ctx, http.MethodGet, "/v1/events", nil, &body)
+				if want := fc.order[i*moves]; !strings.Contains(body.String(), want) {
+					t.Errorf("%v: stream %d: got %q, %v, want a response of %s", cause, i, body.String(), err, want)
+				}
 			}
-		}
-	})
+		})
+	}
 }
 
 // The addresses of one entry usually belong to one sidecar.
@@ -476,7 +559,7 @@ func TestFailover_DualStackEntries_TakeTurns(t *testing.T) {
 				t.Fatalf("address %d belongs to an entry that has just failed: %v", len(visited), err)
 			}
 			visited = append(visited, endpoints[0].server)
-			lb.failOver(endpoints[0])
+			lb.failOver(endpoints[0], nil)
 		}
 	}
 }

@@ -185,7 +185,8 @@ func TestDo_RetriedAcquire_WaitsOnlyForRemainingTime(t *testing.T) {
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		done := make(chan error, 1)
 		go func() {
-			done <- s.newClient().Do(background, http.MethodPost, "/v1/locks/nightly", url.Values{"wait": {"3s"}}, new(any))
+			parameters := url.Values{"wait": {"3s"}, "lease": {newLeaseID()}}
+			done <- s.newClient().Do(background, http.MethodPost, "/v1/locks/nightly", parameters, new(any))
 		}()
 		r := s.Expect("POST /v1/locks/nightly")
 		for _, limit := range []time.Duration{time.Second, time.Millisecond} {

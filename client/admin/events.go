@@ -87,9 +87,9 @@ func (a *Admin) Events(ctx context.Context, o EventsOptions) iter.Seq2[Event, er
 // streamEvents yields the events from one connection. It reports whether the caller of [Admin.Events] wants more, and
 // returns an error only if reconnecting would not help. It advances o.After to the position from which to resume.
 func (a *Admin) streamEvents(ctx context.Context, o *EventsOptions, yield func(Event, error) bool) (more bool, err error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	idleTimer := time.AfterFunc(streamIdleTimeout, cancel)
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	idleTimer := time.AfterFunc(streamIdleTimeout, func() { cancel(context.DeadlineExceeded) }) // makes the client fail over
 	defer idleTimer.Stop()
 	body, stream := io.Pipe()
 	defer body.Close()
