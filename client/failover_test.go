@@ -479,6 +479,53 @@ func TestFailover_ReleaseRejected_OtherHoldsStay(t *testing.T) {
 	})
 }
 
+func TestFailover_AcquiresWithShortDeadlines_LeaveCutOffNode(t *testing.T) {
+	runFaultyCluster(t, faultyClusterAddresses["list"], func(t *testing.T, fc *faultyCluster) {
+		kept, err := fc.client.Lock(background, "kept", LockOptions{TTL: time.Hour})
+		if err != nil {
+			t.Fatal(err)
+		}
+		fc.fail(1, faultCutOff)
+		for _, want := range []error{context.DeadlineExceeded, context.DeadlineExceeded, nil} {
+			ctx, cancel := context.WithTimeout(background, 3*time.Second)
+			lock, err := fc.client.Lock(ctx, "a", LockOptions{})
+			if cancel(); !errors.Is(err, want) {
+				t.Errorf("got %v, want %v", err, want)
+			}
+			if err == nil {
+				_ = lock.Release(background)
+			}
+		}
+		if err := kept.Release(background); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// The observer's connection survives the failover after the rejection, because it is in use.
+func TestFailover_OverloadedAndLaterCutOff_ObserverLeaves(t *testing.T) {
+	runFaultyCluster(t, faultyClusterAddresses["list"], func(t *testing.T, fc *faultyCluster) {
+		ctx, cancel := context.WithTimeout(background, 10*time.Minute)
+		defer cancel()
+		fc.faultyNodes = 1
+		time.AfterFunc(time.Second, func() {
+			fc.fault.Store(new(faultOverloaded))
+			_, _ = fc.client.GetElection(background, "a")
+			fc.fault.Store(new(faultCutOff))
+			time.Sleep(longPollTimeout - 2*time.Second)
+			_, _ = fc.client.GetElection(background, "a") // lets the pool accept connections again
+		})
+		for state, err := range fc.client.Observe(ctx, "a") {
+			if err != nil || state.Leader.Owner != fc.order[0] {
+				break
+			}
+		}
+		if rejections := fc.rejected[fc.order[0]]; ctx.Err() != nil || rejections != 2 {
+			t.Errorf("got %v after %d rejections, want a response after two", ctx.Err(), rejections)
+		}
+	})
+}
+
 func TestFailover_Overloaded_KeepsMostConnections(t *testing.T) {
 	for _, address := range []string{"http://n1:1", faultyClusterAddresses["list"]} {
 		runFaultyCluster(t, address, func(t *testing.T, fc *faultyCluster) {
