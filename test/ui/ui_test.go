@@ -606,7 +606,7 @@ func TestPage_QuorumLoss_OtherProxyIsUnknown(t *testing.T) {
 	voter.Kill()
 	p.awaitText("#cluster-count", "1 unreachable")
 	p.awaitCondition(`[...document.querySelectorAll("#member-rows tr")].some((row) => /web-8.*unknown/s.test(row.textContent))`)
-	p.awaitText("#nav-cluster .alert", "1 unreachable")
+	p.awaitText("#nav-cluster .alert", "1+ unreachable") // without a Raft leader, the list may be incomplete
 	if text := mustEvaluate[string](p, "document.body.textContent"); strings.Contains(text, "web-8 is unreachable") {
 		t.Errorf("the page calls a running proxy unreachable:\n%s", text)
 	}
