@@ -17,15 +17,18 @@ import (
 	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
-// Each new connection costs a TLS handshake, which delays the election.
+// Each new connection costs a TLS handshake, which delays the election. Dials to the dead leader cost none, and their
+// number depends on how goroutines are scheduled, so they have a limit of their own.
 func TestFailover_LeaderKilled_OpensFewConnections(t *testing.T) {
 	runCluster(t, 5, func(tc *testCluster) {
 		for _, idle := range []time.Duration{3 * time.Second, 3 * time.Second, 11 * time.Minute} {
 			tc.sleep(idle)
-			leader, before := tc.leader(), tc.net.DialCount()
+			leader, dials, refused := tc.leader(), tc.net.DialCount(), tc.net.RefusedDialCount()
 			tc.mustFailOver((*testHost).kill)
-			if n := tc.net.DialCount() - before; n > 4*5 {
-				t.Errorf("%d dials by 4 survivors after %v", n, idle)
+			refused = tc.net.RefusedDialCount() - refused
+			// About six connections are usual, and ten are rare.
+			if opened := tc.net.DialCount() - dials - refused; opened > 14 || refused > 16 {
+				t.Errorf("4 survivors opened %d connections and were refused %d after %v", opened, refused, idle)
 			}
 			leader.start()
 			tc.awaitReady()

@@ -58,6 +58,9 @@ func (h *Host) connect(ctx context.Context, target, addr string) (net.Conn, erro
 	l := h.net.listeners[addr]
 	h.net.mu.Unlock()
 	if l == nil || h.net.rejectsDial(h.name, target) {
+		h.net.mu.Lock()
+		h.net.refusedCount++
+		h.net.mu.Unlock()
 		return nil, dialError(h.name, addr, syscall.ECONNREFUSED)
 	}
 	d, near, far := newDuplex(h.net, h.name, target, addr)

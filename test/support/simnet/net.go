@@ -22,6 +22,7 @@ type Net struct {
 	nextPort     int
 	closed       bool
 	dialCount    int
+	refusedCount int
 
 	lastLoopbackPort int // the client port of the latest connection from Loopback
 }
@@ -223,6 +224,13 @@ func (n *Net) DialCount() int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.dialCount
+}
+
+// RefusedDialCount returns how many dials were refused because there was no listener, or by [Net.RejectDials].
+func (n *Net) RefusedDialCount() int {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.refusedCount
 }
 
 // OpenConnCount returns the number of open connections, including half-open ones.
