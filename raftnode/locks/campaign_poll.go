@@ -107,7 +107,7 @@ func (p *campaignPoll) onRenewerResult(r renewalResult) {
 	}
 }
 
-// newGrants returns the grant that the poll has discovered, if any. The final renewal alone cannot tell, because an
+// newGrants returns the grant that the poll has discovered, if any. The final renewal does not show it, because an
 // earlier one, or the renewer, may have been the first to see the grant.
 func (p *campaignPoll) newGrants() []lease.Claim {
 	token := max(p.latest.Token, lease.Token(p.renewerToken.Load()))

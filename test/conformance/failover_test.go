@@ -108,7 +108,7 @@ func testFailoverColumn(t *testing.T, fault nodeFault) {
 	}
 }
 
-// column is what the cells of one fault share. The fault never ends, so only the spare node can serve a request.
+// column is what the cells of one fault share. The fault is permanent, so only the spare node can serve a request.
 type column struct {
 	fault          nodeFault
 	failing, spare *testcluster.Node
@@ -129,7 +129,7 @@ func (c *cell) isCLI() bool { return c.language.name == cliClient.name }
 
 func (c *cell) newList() *orderedList { return startOrderedList(c.t, c.failing, c.spare) }
 
-// awaitFault ends the cell's preparation. When it returns, the node has failed, and the client can reach the spare.
+// awaitFault completes the cell's preparation. When it returns, the node has failed, and the client can reach the spare.
 func (c *cell) awaitFault() {
 	c.signalPrepared()
 	<-c.injected
