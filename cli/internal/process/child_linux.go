@@ -2,6 +2,7 @@ package process
 
 import (
 	"bytes"
+	"fmt"
 	"maps"
 	"os"
 	"slices"
@@ -56,6 +57,18 @@ func (ch *Child) pidsOutsideGroup() []int {
 		}
 	}
 	return found
+}
+
+// remainingProcessNames returns the name and PID of each running process of the command, ordered by PID.
+func (ch *Child) remainingProcessNames() []string {
+	var names []string
+	escaped, procs := ch.pidsOutsideGroup(), listProcesses()
+	for _, pid := range slices.Sorted(maps.Keys(procs)) {
+		if p := procs[pid]; p.alive && (p.pgid == ch.PGID || slices.Contains(escaped, pid)) {
+			names = append(names, fmt.Sprintf("%s (pid %d)", p.name, pid))
+		}
+	}
+	return names
 }
 
 // isSelfOrDescendant reports whether pid is the command or one of its descendants, by following the chain of parents.
@@ -155,8 +168,9 @@ func GroupHasOnlyZombies(pgid int) bool {
 	return true
 }
 
-// procInfo holds the parent, process group and session of a process.
+// procInfo holds the name, parent, process group and session of a process.
 type procInfo struct {
+	name                       string
 	parentPID, pgid, sessionID int
 	alive                      bool   // not a zombie
 	startTime                  string // distinguishes processes that have had the same PID
@@ -204,8 +218,9 @@ const (
 // parseProcStat parses the contents of /proc/PID/stat, which have the form "pid (name) state ppid pgrp session …".
 // The name may contain any character.
 func parseProcStat(stat []byte) (procInfo, bool) {
-	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
-	if len(fields) <= procStatStartTimeIndex {
+	nameStart, nameEnd := bytes.IndexByte(stat, '(')+1, bytes.LastIndexByte(stat, ')')
+	fields := bytes.Fields(stat[nameEnd+1:])
+	if nameEnd < nameStart || len(fields) <= procStatStartTimeIndex {
 		return procInfo{}, false
 	}
 	number := func(i int) int {
@@ -215,6 +230,7 @@ func parseProcStat(stat []byte) (procInfo, bool) {
 	// The state is that of the main thread, which may have exited before the other threads.
 	exited := (fields[0][0] == 'Z' || fields[0][0] == 'X') && number(procStatThreadsIndex) <= 1
 	return procInfo{
+		name:      string(stat[nameStart:nameEnd]),
 		parentPID: number(1),
 		pgid:      number(2),
 		sessionID: number(3),

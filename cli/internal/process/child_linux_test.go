@@ -106,8 +106,8 @@ func TestAllExited_GroupIDIsReused_IgnoresNewGroup(t *testing.T) {
 	if ch.GroupIsAlive() || ch.LacksSignalPermission() {
 		t.Error("the new group counts as the command's")
 	}
-	if got, want := ch.DescribeRemainingProcesses(), fmt.Sprint(ch.pidsOutsideGroup()); strings.Contains(got, "group") ||
-		!strings.Contains(got, want) {
+	want := fmt.Sprintf("(pid %d)", ch.pidsOutsideGroup()[0])
+	if got := ch.DescribeRemainingProcesses(); strings.Count(got, "(pid") != 1 || !strings.HasSuffix(got, want) {
 		t.Errorf("the remaining processes are %q, want only %s", got, want)
 	}
 	ch.Terminate()

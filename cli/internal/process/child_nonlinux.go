@@ -21,6 +21,8 @@ func listPreexisting() map[int]string { return nil }
 
 func (*Child) pidsOutsideGroup() []int { return nil }
 
+func (*Child) remainingProcessNames() []string { return nil }
+
 func (*Child) escapedProcessesExited() bool { return true }
 
 // GroupHasOnlyZombies always returns false, because init reaps zombies promptly on systems other than Linux.

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"math"
 	"os"
+	"slices"
+	"strings"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -129,6 +131,27 @@ func (ch *Child) LacksSignalPermission() bool {
 	return ch.signalDenied
 }
 
+// TerminateCommand sends SIGTERM to the command alone, and resumes its process group so that it can handle the signal.
+func (ch *Child) TerminateCommand() {
+	ch.Signal(syscall.SIGTERM)
+	ch.ResumeGroup()
+}
+
+// TerminateLeftovers sends SIGTERM and SIGCONT to the processes that have left the command's process group, and if
+// includeGroup is true, to those that have not. It skips the processes of a nested supervisor, which passes its own
+// signal on to them.
+func (ch *Child) TerminateLeftovers(includeGroup bool) {
+	// Decide first, because a process that handles the signal may start others to clean up.
+	targets := slices.DeleteFunc(ch.pidsOutsideGroup(), isUnderNestedSupervisor)
+	if includeGroup {
+		targets = append(targets, -ch.PGID)
+	}
+	for _, target := range targets {
+		ch.recordSignalError(ch.SendSignal(target, syscall.SIGTERM))
+		ch.recordSignalError(ch.SendSignal(target, syscall.SIGCONT))
+	}
+}
+
 // Terminate sends SIGTERM to all of the command's processes, followed by SIGCONT so that stopped ones can handle it. It
 // leaves it to a nested supervisor to resume its own command, whose lock may have been lost.
 func (ch *Child) Terminate() {
@@ -198,13 +221,17 @@ func (ch *Child) finishGroup(pgid int) bool {
 	return GroupHasOnlyZombies(pgid)
 }
 
-// DescribeRemainingProcesses lists the command's remaining processes.
+// DescribeRemainingProcesses names the first few of the command's remaining processes, or else their group. The result may
+// contain unprintable characters.
 func (ch *Child) DescribeRemainingProcesses() string {
-	switch escaped := ch.pidsOutsideGroup(); {
+	const maxNames = 5
+	switch names := ch.remainingProcessNames(); {
+	case len(names) > maxNames:
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxNames], ", "), len(names)-maxNames)
+	case len(names) > 0:
+		return strings.Join(names, ", ")
 	case ch.PGID == noGroup:
-		return fmt.Sprintf("processes %v", escaped)
-	case len(escaped) > 0:
-		return fmt.Sprintf("process group %d and processes %v", ch.PGID, escaped)
+		return "short-lived processes"
 	}
 	return fmt.Sprintf("process group %d", ch.PGID)
 }

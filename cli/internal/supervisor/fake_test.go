@@ -26,7 +26,7 @@ func TestMain(m *testing.M) {
 type scenario struct {
 	Policy
 	steps       []string // keys of actions; one happens every stepInterval
-	leftover    bool     // the command has a second process
+	leftover    bool     // the command has a "child" in its process group, and an "escaped" one outside it
 	ignoresTerm bool
 	otherUser   bool
 	hookTakes   time.Duration // 0 if there is no hook
@@ -52,9 +52,15 @@ var actions = map[string]func(*world){
 	"crash":          func(w *world) { w.exit(process.ExitStatus{Code: 139, Signal: "SIGSEGV"}) },
 	"leftover exits": (*world).endLeftover,
 	"SIGTERM":        func(w *world) { w.stopSignals <- syscall.SIGTERM },
-	"SIGHUP":         func(w *world) { w.otherSignals <- syscall.SIGHUP },
-	"SIGWINCH":       func(w *world) { w.otherSignals <- syscall.SIGWINCH },
-	"SIGSTOP":        func(w *world) { w.stop = 1 },
+	"SIGINT":         func(w *world) { w.stopSignals <- syscall.SIGINT },
+	"timeout(1)": func(w *world) {
+		w.stopSignals <- syscall.SIGTERM
+		w.after(99*time.Millisecond, func(w *world) { w.stopSignals <- syscall.SIGTERM })
+	},
+	"die of SIGHUP": func(w *world) { w.exit(process.ExitStatus{Code: 129, Signal: "SIGHUP"}) },
+	"SIGHUP":        func(w *world) { w.otherSignals <- syscall.SIGHUP },
+	"SIGWINCH":      func(w *world) { w.otherSignals <- syscall.SIGWINCH },
+	"SIGSTOP":       func(w *world) { w.stop = 1 },
 	"Ctrl-Z": func(w *world) {
 		if w.Kind == Service || w.hookTakes > 0 { // otherwise the test process would be suspended
 			w.suspendSignals <- syscall.SIGTSTP
@@ -83,6 +89,8 @@ type world struct {
 	hookStarts         []time.Duration
 	hooksRunning       int
 	terminated, killed time.Duration // when the signal was first sent, or 0
+	leftoversSignaled  bool
+	signals            map[string][]string // by process; SIGKILL appears once
 	messages           []string
 }
 
@@ -92,7 +100,8 @@ func newWorld(sc scenario) *world {
 		start:          time.Now(),
 		deadline:       time.Hour,
 		exited:         make(chan process.ExitStatus, 1),
-		stopSignals:    make(chan os.Signal, len(sc.steps)),
+		signals:        map[string][]string{},
+		stopSignals:    make(chan os.Signal, 2*len(sc.steps)),
 		otherSignals:   make(chan os.Signal, len(sc.steps)),
 		suspendSignals: make(chan os.Signal, len(sc.steps)),
 	}
@@ -168,21 +177,54 @@ func (w *world) printf(format string, args ...any) {
 	w.messages = append(w.messages, fmt.Sprintf(format, args...))
 }
 
+// deliver records a signal for those of the processes that are running.
+func (w *world) deliver(signal string, processes ...string) {
+	defer w.lock()()
+	for _, name := range processes {
+		if name == "command" && w.status == nil || name != "command" && w.leftover {
+			w.signals[name] = append(w.signals[name], fmt.Sprint(signal, " ", w.now().Round(100*time.Millisecond)))
+		}
+	}
+}
+
 func (w *world) Signal(sig os.Signal) {
-	if sig == syscall.SIGTERM && !w.ignoresTerm {
-		w.after(signalDelay, actions["exit 0"])
+	switch sig {
+	case syscall.SIGINT:
+		w.deliver("SIGINT", "command", "child")
+	case syscall.SIGTERM, syscall.SIGHUP:
+		w.deliver(signalNames[sig], "command")
+	}
+	if (sig == syscall.SIGTERM || sig == syscall.SIGINT) && !w.ignoresTerm {
+		w.after(signalDelay, func(w *world) { w.exit(process.ExitStatus{}) })
+	}
+}
+
+func (w *world) TerminateCommand() { w.Signal(syscall.SIGTERM) }
+
+func (w *world) TerminateLeftovers(includeGroup bool) {
+	w.leftoversSignaled = true
+	w.deliver("SIGTERM", "escaped")
+	if includeGroup {
+		w.deliver("SIGTERM", "child")
+	}
+	if !w.ignoresTerm {
+		w.after(signalDelay, (*world).endLeftover)
 	}
 }
 
 func (w *world) Terminate() {
 	w.terminated = cmp.Or(w.terminated, w.now())
+	w.deliver("SIGTERM", "command", "child", "escaped")
 	if !w.ignoresTerm {
 		w.exitAll(process.ExitStatus{})
 	}
 }
 
 func (w *world) Kill() {
-	w.killed = cmp.Or(w.killed, w.now())
+	if w.killed == 0 {
+		w.killed = w.now()
+		w.deliver("SIGKILL", "command", "child", "escaped")
+	}
 	w.exitAll(process.ExitStatus{Code: 137, Signal: "SIGKILL"})
 }
 
@@ -200,5 +242,5 @@ func (w *world) CurrentStop() uint64                { defer w.lock()(); return w
 func (w *world) GroupIsAlive() bool                 { return !w.AllExited() }
 func (w *world) LacksSignalPermission() bool        { return w.otherUser }
 func (w *world) HasNestedSupervisor() bool          { return false }
-func (w *world) DescribeRemainingProcesses() string { return "" }
+func (w *world) DescribeRemainingProcesses() string { return "child, escaped" }
 func (w *world) ResumeGroup()                       {}

@@ -31,8 +31,8 @@ func (s *supervisor) finalLossCause(reason endReason) error {
 		return s.stayedStoppedError()
 	}
 	lost := s.lossCause()
-	if lost != nil && reason != grantLost {
-		s.Printf("%s, just as %s exited", s.describeLoss(), s.name)
+	if lost != nil && !s.reportedLoss {
+		s.Printf("%s, just as %s exited", s.reportLoss(), s.name)
 	}
 	return lost
 }
@@ -47,8 +47,10 @@ func IsTransfer(cause error) bool {
 	return ok && lost.Reason == lossReasonTransferred
 }
 
-// describeLoss is like [DescribeLoss], but also mentions if the grant was lost while this process was suspended.
-func (s *supervisor) describeLoss() string {
+// reportLoss returns the text with which the caller must report the loss. It is like [DescribeLoss], but also mentions if
+// the grant was lost while this process was suspended.
+func (s *supervisor) reportLoss() string {
+	s.reportedLoss = true
 	err := s.lossCause()
 	if lost, ok := errors.AsType[*client.LostError](err); ok && s.suspendedFor > 0 && lost.Reason == lossReasonDeadline {
 		return fmt.Sprintf("%s %s (token %d) is considered lost: it was not renewed while this job was suspended for %s",

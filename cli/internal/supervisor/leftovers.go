@@ -1,0 +1,107 @@
+package supervisor
+
+import (
+	"context"
+	"fmt"
+	"syscall"
+	"time"
+
+	"github.com/sidelock/sidelock/cli/internal/display"
+)
+
+// watchLeftovers continues watch after the command itself has exited. If it exited on its own, its other processes, such
+// as a filter behind >(…), get time to finish.
+func (s *supervisor) watchLeftovers() endReason {
+	if !s.stopRequested { // otherwise the signal came from this process, not from the terminal
+		if s.interruptedGroups = s.terminal.InterruptedGroups(*s.status); len(s.interruptedGroups) > 0 {
+			s.stopRequested = true
+			s.stopSignalCount++
+			s.recordRequest(syscall.SIGINT)
+		}
+	}
+	switch {
+	case s.stopRequested:
+		return s.stopLeftovers()
+	case s.hupOrQuit && s.status.Signal == signalNames[s.lastRequest]: // so the signal was a request to stop
+		s.stopSignalCount++
+		return s.stopLeftovers()
+	case s.status.Signal != "" && s.processes.AllExited():
+		return allExited
+	case s.status.Signal != "":
+		s.Printf("%s exited and left processes behind; terminating them", s.name)
+		return leftoversAfterStop
+	}
+	if !s.commandSucceeded() && s.hasLeftovers() {
+		s.startHook() // ssh, for example, fails when its connection breaks, and the remote work continues
+	}
+	reason, detail := s.linger(false)
+	if reason != allExited {
+		s.Printf("%s exited and left processes behind; terminating them, so their work may be incomplete: %s", s.name, detail)
+	}
+	return reason
+}
+
+// stopLeftovers passes a request to stop on to the processes that it has not reached, once the command has exited, and
+// gives all of them time to finish.
+func (s *supervisor) stopLeftovers() endReason {
+	if !s.hasLeftovers() {
+		return allExited
+	}
+	if s.Linger == 0 || s.stopSignalCount > 1 || s.grantAtRisk() {
+		s.Printf("%s exited and left processes behind; terminating %s", s.name, s.describeProcesses())
+		return leftoversAfterStop
+	}
+	s.Printf("%s exited and left processes behind; waiting up to %s (--linger) or until a second signal for %s", s.name,
+		display.FlagValue(s.Linger), s.describeProcesses())
+	s.startHook()
+	reachedGroup := s.lastRequest == syscall.SIGINT || s.lastRequest == syscall.SIGQUIT
+	s.processes.TerminateLeftovers(!reachedGroup)
+	reason, detail := s.linger(true)
+	if reason == allExited {
+		return leftoversStopped
+	}
+	s.Printf("terminating %s: %s", s.describeProcesses(), detail)
+	if reason == lingerAborted {
+		return leftoversAfterStop
+	}
+	return reason
+}
+
+func (s *supervisor) hasLeftovers() bool {
+	return s.processes.GroupIsAlive() || !s.processes.AllExited()
+}
+
+func (s *supervisor) describeProcesses() string {
+	return display.ReplaceUnprintable(s.processes.DescribeRemainingProcesses())
+}
+
+// linger waits for the leftover processes. If they must be terminated instead, detail explains why. If they are stopping
+// already, neither a transfer nor the first signal cuts the wait short.
+func (s *supervisor) linger(stopping bool) (reason endReason, detail string) {
+	s.terminal.ReclaimTerminal() // so that Ctrl-C cancels the wait
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	go s.FeedWatchdog(ctx)
+	deadline := time.Now().Add(s.Linger)
+	for delay := time.Millisecond; s.hasLeftovers(); delay = min(2*delay, checkInterval) {
+		if s.lossCause() != nil {
+			if !stopping || s.grantAtRisk() {
+				return grantLost, s.reportLoss()
+			}
+			delay = s.pollInterval() // no event announces the deadline of a transfer
+		}
+		if time.Until(deadline) <= 0 {
+			return lingerAborted, fmt.Sprintf("they are still running after %s. Wait for them in the command, or raise --linger",
+				display.FlagValue(s.Linger))
+		}
+		switch event, sig := s.nextEvent(time.After(min(delay, time.Until(deadline)))); {
+		case event == eventTimeout:
+			return timedOut, "--timeout has expired"
+		case event == eventStopSignal && (!stopping || s.stopSignalCount > 1), isHupOrQuit(sig):
+			return lingerAborted, "got " + signalNames[sig]
+		case event == eventSuspend:
+			s.Printf("this job cannot be suspended, because its command has exited; use Ctrl-C to stop it")
+		}
+	}
+	return allExited, ""
+}

@@ -1,0 +1,118 @@
+package cli
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/sidelock/sidelock/cli/internal/process"
+)
+
+// toolScript reports each signal, and then keeps running until the test lets it finish, as a program does that saves its
+// state.
+const toolScript = `trap 'echo tool got INT' INT; trap 'echo tool got TERM' TERM; echo ready; ` +
+	`until [ -e "$ALIVE.finish" ]; do sleep 0.02; done; echo tool finished`
+
+// launchTool returns a script that starts the tool with wrapper, and that dies of the first signal. Unlike sh, it does
+// not wait for its child after a SIGINT.
+func launchTool(t *testing.T, wrapper string) string {
+	t.Helper()
+	path := t.TempDir() + "/tool"
+	if err := os.WriteFile(path, []byte(toolScript), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return fmt.Sprintf("env --default-signal=INT %s sh %s & exec sleep 1000", wrapper, path)
+}
+
+// finishTool lets the tool finish.
+func finishTool(t *testing.T, p *testProcess) {
+	t.Helper()
+	if err := os.WriteFile(p.fifo+".finish", nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	p.out.await(t, "tool finished")
+}
+
+func wantToolSignals(t *testing.T, p *testProcess, want int) {
+	t.Helper()
+	if got := strings.Count(p.out.String(), "tool got"); got != want {
+		t.Errorf("the tool got %d signals, want %d:\n%s", got, want, p.out)
+	}
+}
+
+func TestRun_StoppedLauncher_ToolGetsOneSignalAndFinishes(t *testing.T) {
+	t.Parallel()
+	const ownGroup = `bash -c 'set -m; "$@" & exit' bash`
+	for name, tc := range map[string]struct {
+		signal        syscall.Signal
+		wrapper, want string
+	}{
+		"SIGTERM":                {syscall.SIGTERM, "", "TERM"},
+		"SIGINT":                 {syscall.SIGINT, "", "INT"},
+		"SIGHUP":                 {syscall.SIGHUP, "", "TERM"},
+		"SIGTERM, another group": {syscall.SIGTERM, ownGroup, "TERM"},
+		"SIGINT, another group":  {syscall.SIGINT, ownGroup, "TERM"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s, p, h := runNightly(t, append([]string{"--linger=1h"}, killAfterArgs(0, launchTool(t, tc.wrapper))...)...)
+			p.out.await(t, "ready")
+			p.signal(tc.signal)
+			p.out.await(t, "tool got "+tc.want)
+			p.log.await(t, `waiting up to 1h \(--linger\).* sh \(pid \d+\)`)
+			s.wantNoRelease(t)
+			finishTool(t, p)
+			expectRelease(t, s, h, p)
+			wantToolSignals(t, p, 1)
+		})
+	}
+}
+
+func TestRun_DuringOrderlyStop_SecondSignalOrLossKillsLeftovers(t *testing.T) {
+	t.Parallel()
+	for name, interrupt := range map[string]func(*testProcess, *fakeStream){
+		"second signal": func(p *testProcess, _ *fakeStream) { p.signal(syscall.SIGINT) },
+		"loss":          func(_ *testProcess, h *fakeStream) { h.send(`{"event":"lost","reason":"force_released"}`) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s, p, h := runNightly(t, append([]string{"--linger=1h"}, killAfterArgs(0, launchTool(t, ""))...)...)
+			p.out.await(t, "ready")
+			p.signal(syscall.SIGTERM)
+			p.out.await(t, "tool got TERM")
+			interrupt(p, h)
+			expectRelease(t, s, h, p)
+			p.awaitCommandDead()
+		})
+	}
+}
+
+// The tool stands for a task in a worker pool, which a signal would abort.
+func TestElect_Transferred_SignalsOnlyCommand(t *testing.T) {
+	t.Parallel()
+	script := "trap 'echo worker got TERM' TERM; (" + toolScript + ") & until wait $!; do :; done"
+	s, p, h := startElect(t, killAfterArgs(0, script)...)
+	h.grantLeadership(17, longTTL, longTTL)
+	p.out.await(t, "ready")
+	h.send(`{"event":"lost","reason":"transferred"}`)
+	p.out.await(t, "worker got TERM")
+	finishTool(t, p)
+	expectResign(t, s, h)
+	wantToolSignals(t, p, 0)
+}
+
+// The inner supervisor passes its own signal on, so the outer one must not.
+func TestNested_TerminateLeftovers_SkipsInnerCommand(t *testing.T) {
+	t.Parallel()
+	_, inner, _ := runNightly(t, shellArgs("exec sleep 1000")...)
+	command := inner.commandPID()
+	ch := &process.Child{PGID: inner.programPID(), SendSignal: func(pid int, s syscall.Signal) error {
+		if pid == command {
+			t.Errorf("the inner command got %q", s)
+		}
+		return nil
+	}}
+	ch.TerminateLeftovers(true)
+}
