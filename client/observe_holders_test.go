@@ -31,7 +31,7 @@ func startHoldersObserver(t *testing.T, c *Client) (want func(string), stop func
 		for holders, err := range c.ObserveHolders(ctx, "members") {
 			var owners []string
 			for _, h := range holders {
-				owners = append(owners, h.Owner+h.EndReason)
+				owners = append(owners, h.Owner)
 			}
 			switch {
 			case errors.Is(err, ErrUnavailable):
@@ -71,8 +71,10 @@ func TestObserveHolders_YieldsOnlyChangesToHolders(t *testing.T) {
 		s.Expect(getMembers).Respond(200, holdersJSON(6, 1, 2)) // only the queue has changed
 		want("")
 		s.Expect(getMembers).Respond(200,
-			strings.Replace(holdersJSON(7, 1, 2), `"token":2`, `"token":2,"end_reason":"!"`, 1))
-		want("[web-1 web-2!]")
+			strings.Replace(holdersJSON(7, 1, 2), `"token":2`, `"token":2,"end_reason":"force_released"`, 1))
+		want("[web-1]")
+		s.Expect(getMembers).Respond(200, holdersJSON(8, 1)) // the revoked holder has released the lock
+		want("")
 		s.Expect(getMembers)
 		stop()
 		want("end")

@@ -75,9 +75,7 @@ func watch(ctx context.Context, c *client.Client) (lastErr error) {
 		}
 		var members []string
 		for _, h := range holders {
-			if h.EndReason == "" { // otherwise an administrator has removed the replica
-				members = append(members, h.Owner+"="+h.Metadata["address"])
-			}
+			members = append(members, h.Owner+"="+h.Metadata["address"])
 		}
 		fmt.Println("members:", members)
 	}

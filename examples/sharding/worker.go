@@ -113,7 +113,7 @@ func assignee(partition int, members []client.Holder) (name string) {
 	var highest [sha256.Size]byte
 	for _, m := range members {
 		hash := sha256.Sum256(fmt.Appendf(nil, "%d/%s", partition, m.Owner))
-		if m.EndReason == "" && bytes.Compare(hash[:], highest[:]) > 0 {
+		if bytes.Compare(hash[:], highest[:]) > 0 {
 			name, highest = m.Owner, hash
 		}
 	}

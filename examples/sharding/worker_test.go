@@ -15,7 +15,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/sidelock/sidelock/client"
 	"github.com/sidelock/sidelock/client/clienttest"
 )
 
@@ -227,13 +226,4 @@ func TestWorker_MembersUnknown_KeepsPartitions(t *testing.T) {
 		sidecar.Start()
 		wantOnlyMoved(t, before, g.wantWorking(ttl, "web-0"), "")
 	})
-}
-
-func TestAssignee_ForceReleasedMember_GetsNoPartition(t *testing.T) {
-	members := []client.Holder{{Owner: "web-0", EndReason: "force_released"}, {Owner: "web-1"}}
-	for partition := range partitionCount {
-		if got := assignee(partition, members); got != "web-1" {
-			t.Errorf("partition %d is assigned to %q", partition, got)
-		}
-	}
 }
