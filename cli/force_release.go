@@ -22,7 +22,7 @@ type forceReleaseCommand struct {
 	nameArgument
 	Kind      string `flag:"kind" placeholder:"KIND" enum:"lock,election" default:"lock" help:"Kind of resource: lock or election."`
 	Token     uint64 `flag:"token" placeholder:"T" help:"Fencing token of the grant. Required with NAME. Without it, the command only lists the holders."`
-	Message   string `flag:"message" placeholder:"TEXT" help:"Reason, which is sent to the holder and recorded in the history. Required. Without it, the command only lists the holders."`
+	Message   string `flag:"message" placeholder:"TEXT" help:"Reason for the history and, without --immediate, the holder. Required. Without it, the command only lists the holders."`
 	Immediate bool   `flag:"immediate" help:"Free the lock immediately. Unsafe unless the holder is known to be dead."`
 	Prefix    string `flag:"prefix" placeholder:"TEXT" help:"Instead of NAME: revoke the grants of all names with this prefix."`
 	Owner     string `flag:"owner" placeholder:"OWNER" help:"Instead of NAME: revoke the grants of this owner, or of all processes of this host."`

@@ -13,7 +13,7 @@ type ForceRelease struct {
 	Kind            ResourceKind
 	Name            string
 	Token           Token  // fencing token of the grant
-	Message         string // explanation that is shown to the former holder
+	Message         string // explanation for the history and, while the revoked claim remains, the former holder
 	FreeImmediately bool   // do not wait for the former holder, which is unsafe
 }
 
