@@ -203,8 +203,8 @@ const (
 // Reason is one of the following, although newer sidecars may add others:
 //
 //	deadline          no sidecar confirmed the lease before the safe deadline; it may still be held briefly
-//	expired           the lease was not renewed in time; Message may have details
-//	force_released    an administrator force-released it; Message has their explanation
+//	expired           the lease was not renewed in time, or the cluster no longer knows the cause; see Message
+//	force_released    an administrator force-released it; Message has their explanation, unless it was immediate
 //	transferred       an administrator transferred the leadership; stop the work gracefully, and then call Release
 //	released          another caller released it using its lease ID
 //	disconnected      the connection was closed

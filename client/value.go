@@ -88,8 +88,11 @@ func (g *grant) doValueRequest(ctx context.Context, verb, method string, params 
 		return nil
 	}
 	unknown := errors.Is(err, ErrOutcomeUnknown)
-	if errors.Is(err, ErrStaleToken) {
-		err = g.newLostError(reasonExpired, "")
+	if apiErr, ok := errorAs[*Error](err); ok && apiErr.Code == api.CodeStaleToken {
+		if !blocksUntilRelease(apiErr.Reason) {
+			g.resourceFreed.Store(true)
+		}
+		err = g.newLostError(apiErr.Reason, apiErr.Message)
 		g.cancel(err)
 	}
 	if err = cmp.Or(g.errIfNotHeld(), err); unknown {

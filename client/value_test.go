@@ -67,7 +67,25 @@ func TestSave_GrantLost_CancelsContext(t *testing.T) {
 		if err := <-startSave(l, "row 5"); !errors.Is(err, ErrLost) {
 			t.Errorf("saved after the loss: %v", err)
 		}
+		if left := l.UntilDeadline(); left != 0 {
+			t.Errorf("UntilDeadline is %s although the lock may have another holder", left)
+		}
 		s.ExpectNoRequest()
+	})
+}
+
+func TestSave_GrantRevoked_ReportsReasonAndKeepsDeadline(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		l, _ := s.acquireLock(background, s.newClient(), LockOptions{})
+		done := startSave(l, "row 4")
+		s.wantPut("row 4", 0).Reject(412, "stale_token", `"reason":"force_released","message":"stuck"`)
+		if err := <-done; !errors.Is(err, ErrLost) {
+			t.Errorf("saved without the lock: %v", err)
+		}
+		wantLost(t, l.Context(), LostError{Token: 7, Reason: reasonForceReleased, Message: "stuck"})
+		if l.UntilDeadline() == 0 {
+			t.Error("the work has no time to stop, although the lock remains unavailable")
+		}
 	})
 }
 

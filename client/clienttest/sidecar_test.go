@@ -431,3 +431,61 @@ func TestSidecar_Election_HonorsPrioritiesAndTransfers(t *testing.T) {
 		}
 	})
 }
+
+func TestSidecar_RevokedHolder_IsListedOnlyByAdmin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, ctx := clienttest.New(t), t.Context()
+		c := s.Client()
+		lock, err := c.Lock(ctx, "job", client.LockOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer func() { _ = lock.Release(ctx) }()
+		leader, err := c.Campaign(ctx, "job", "web-0:80", client.HoldOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer func() { _ = leader.Release(ctx) }()
+		s.ForceRelease("job")
+
+		for holders, err := range c.ObserveHolders(ctx, "job") {
+			if err != nil || len(holders) != 0 {
+				t.Errorf("ObserveHolders: got %+v, %v; want no holders", holders, err)
+			}
+			break
+		}
+		vacant := client.ElectionState{Name: "job"}
+		if e, err := c.GetElection(ctx, "job"); err != nil || *e != vacant {
+			t.Errorf("GetElection: got %+v, %v; want no leader", e, err)
+		}
+		for e, err := range c.Observe(ctx, "job") {
+			if err != nil || e != vacant {
+				t.Errorf("Observe: got %+v, %v; want no leader", e, err)
+			}
+			break
+		}
+		if l, err := admin.New(c).GetLock(ctx, "job"); err != nil || len(l.Holders) != 1 {
+			t.Errorf("admin.GetLock: got %+v, %v; want the revoked holder", l, err)
+		}
+		if e, err := admin.New(c).GetElection(ctx, "job"); err != nil || e.Leader == nil {
+			t.Errorf("admin.GetElection: got %+v, %v; want the revoked leader", e, err)
+		}
+	})
+}
+
+func TestSidecar_WriteByRevokedHolder_ReportsReason(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := clienttest.New(t)
+		lock, err := s.Client().Lock(t.Context(), "job", client.LockOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer func() { _ = lock.Release(t.Context()) }()
+		s.ForceRelease("job")
+		response := httptest.NewRecorder()
+		s.ServeHTTP(response, httptest.NewRequest("PUT", fmt.Sprint("/v1/values/job?value=x&token=", lock.Token()), nil))
+		if response.Code != 412 || !strings.Contains(response.Body.String(), `"reason":"force_released"`) {
+			t.Errorf("got %d %s, want 412 with the reason", response.Code, response.Body)
+		}
+	})
+}

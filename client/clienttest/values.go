@@ -84,11 +84,15 @@ func (s *Sidecar) handleWriteValue(w http.ResponseWriter, r *http.Request) {
 
 // checkWritePreconditions rejects a write whose token or version is not current.
 func (cl *cluster) checkWritePreconditions(name, token, version string) *api.Problem {
-	holds := func(p *claim) bool {
-		return p.includesResource(name) && p.endReason == "" && p.token != 0 && strconv.FormatUint(p.token, 10) == token
+	writer := slices.IndexFunc(cl.claims, func(p *claim) bool {
+		return p.includesResource(name) && p.token != 0 && strconv.FormatUint(p.token, 10) == token
+	})
+	stale := newProblem(http.StatusPreconditionFailed, api.CodeStaleToken, "")
+	if writer >= 0 {
+		stale.Reason = cl.claims[writer].endReason
 	}
-	if token != "" && !slices.ContainsFunc(cl.claims, holds) {
-		return newProblem(http.StatusPreconditionFailed, api.CodeStaleToken, "")
+	if token != "" && writer < 0 || stale.Reason != "" {
+		return stale
 	}
 	prob := newProblem(http.StatusPreconditionFailed, api.CodeVersionMismatch, "")
 	if v := cl.values[name]; v != nil {

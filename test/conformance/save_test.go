@@ -75,6 +75,86 @@ func TestClient_SaveAfterLockLost_IsRejected(t *testing.T) {
 	})
 }
 
+func TestClient_ForceReleaseDuringSave_ReportsReasonAndMessage(t *testing.T) {
+	t.Parallel()
+	sidecar := &realSidecar{t, testcluster.Start(t, 1).Nodes[0]}
+	relay, pipelines := startPausableRelay(t, sidecar.API)
+	for _, p := range startAll(t, relay) {
+		lock := p.lockName("revoked")
+		p.acquire("a", lock, longTTL, "ignore_loss=true")
+		pipelines.whilePaused(func() {
+			sidecar.forceRelease(lock, p.token("a"))
+			p.send("save", "a", "04")
+			if reason := p.await("a", "on-lost").arg; reason != "force_released" {
+				t.Errorf("%s: the reason is %q, want force_released", p.name, reason)
+			}
+			if message := p.await("a", "save-failed").arg; !strings.Contains(message, "stuck") {
+				t.Errorf("%s: save failed with %q, want the administrator's message", p.name, message)
+			}
+		})
+		p.await("a", "lost")
+		if l := sidecar.Get("/v1/locks/"+lock).Want(t, 200); len(l.Body.Holders) > 0 {
+			t.Errorf("%s: the lock was not released: %s", p.name, l)
+		}
+	}
+}
+
+func TestClient_TransferDuringSave_ReportsReason(t *testing.T) {
+	t.Parallel()
+	sidecar := &realSidecar{t, testcluster.Start(t, 1).Nodes[0]}
+	relay, pipelines := startPausableRelay(t, sidecar.API)
+	for _, p := range startAll(t, relay) {
+		election := p.lockName("mailer")
+		p.send("lead", "a", election, longTTL, "ignore_loss=true")
+		token := p.await("a", "acquired").arg
+		standby := sidecar.Hold("/v1/elections/"+election, "ttl", "1h").WantStarted(t)
+		standby.Await(testenv.Timeout, "standby")
+		pipelines.whilePaused(func() {
+			sidecar.AdminRequest("POST", "/v1/elections/"+election+"/transfer", "token", token).Want(t, 202)
+			p.send("save", "a", "04")
+			if reason := p.await("a", "on-lost").arg; reason != "transferred" {
+				t.Errorf("%s: the reason is %q, want transferred", p.name, reason)
+			}
+		})
+		standby.Await(testenv.Timeout, "leading")
+	}
+}
+
+// startPausableRelay returns the URL of a relay to the sidecar at addr, and a gate for the responses of its pipelines.
+// While they are paused, a client can detect a loss only through another request.
+func startPausableRelay(t *testing.T, addr string) (string, *responseGate) {
+	gate := new(responseGate)
+	proxy := newReverseProxy(addr)
+	proxy.ModifyResponse = func(r *http.Response) error {
+		if r.Request.URL.Path == "/v1/pipeline" {
+			r.Body = gatedBody{r.Body, gate}
+		}
+		return nil
+	}
+	return startRelay(t, proxy.ServeHTTP), gate
+}
+
+// responseGate delays the data of each [gatedBody] that refers to it.
+type responseGate struct{ paused sync.RWMutex }
+
+func (g *responseGate) whilePaused(f func()) {
+	g.paused.Lock()
+	defer g.paused.Unlock()
+	f()
+}
+
+type gatedBody struct {
+	io.ReadCloser
+	gate *responseGate
+}
+
+func (b gatedBody) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	b.gate.paused.RLock()
+	defer b.gate.paused.RUnlock()
+	return n, err
+}
+
 // The write succeeds, but its response is lost, and so is the lock before the client can confirm it.
 func TestClient_SaveResponseLost_ReportsUnknownOutcome(t *testing.T) {
 	t.Parallel()

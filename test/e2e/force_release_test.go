@@ -3,6 +3,7 @@
 package e2e_test
 
 import (
+	"encoding/json"
 	"fmt"
 	"io/fs"
 	"os"
@@ -67,6 +68,47 @@ func TestForceRelease_RequiresAdminAndCurrentToken(t *testing.T) {
 		next := n.Post(path, "ttl", "5m", "owner", "me").Want(t, 201).Body
 		forceRelease(other, path, held.Token).Want(t, 412, "stale_token")
 		n.Put(path, "lease", next.Lease).Want(t, 200)
+	}
+}
+
+func TestStaleToken_ResourceHeld_NeverListsNoHolders(t *testing.T) {
+	parallel(t)
+	n := testcluster.Start(t, 1).Nodes[0]
+	const lock, election = "/v1/locks/job", "/v1/elections/mail"
+	old := n.Post(lock, "ttl", "5m", "owner", "web-0").Want(t, 201).Body
+	n.Delete(lock, "lease", old.Lease).Want(t, 200)
+	n.Post(lock, "ttl", "5m", "owner", "web-1").Want(t, 201)
+	n.Post(election, "ttl", "5m", "owner", "web-1").Want(t, 201)
+	token := fmt.Sprint(old.Token)
+	for name, response := range map[string]testcluster.Response{
+		"token check":   n.Get(holderPath(lock, old.Token)),
+		"value write":   n.Put("/v1/values/job", "value", "x", "token", token),
+		"force release": forceRelease(n, lock, old.Token),
+		"transfer":      n.AdminRequest("POST", election+"/transfer", "token", token),
+	} {
+		holders := response.Want(t, 412, "stale_token").Body.Holders
+		listed := holders != nil || name == "token check"
+		if listed && (len(holders) != 1 || holders[0].Owner != "web-1") {
+			t.Errorf("%s: got %s, want web-1 or no list of holders", name, response)
+		}
+	}
+}
+
+// The message is stored in the revoked claim, which immediate=true removes.
+func TestForceRelease_Renewal_HasMessageUnlessImmediate(t *testing.T) {
+	parallel(t)
+	n := testcluster.Start(t, 1).Nodes[0]
+	for immediate, message := range map[string]string{"false": forceReason, "true": ""} {
+		path := "/v1/locks/immediate-" + immediate
+		held := n.Post(path, "ttl", "5m", "owner", "me").Want(t, 201).Body
+		forceRelease(n, path, held.Token, "immediate", immediate).Want(t, 200)
+		renewal := n.Put(path, "lease", held.Lease).Want(t, 410, "lease_ended")
+		var problem api.Problem
+		err := json.Unmarshal([]byte(renewal.RawBody), &problem)
+		if err != nil || problem.Reason != "force_released" || problem.Message != message {
+			t.Errorf("immediate=%s: got %s, want force_released with the message %q", immediate, renewal, message)
+		}
+		wantForceReleased(t, n, path, "me", held.Token)
 	}
 }
 

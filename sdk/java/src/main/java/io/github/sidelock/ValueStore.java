@@ -85,7 +85,7 @@ final class ValueStore {
             if (response.status() == 200 || code.equals("no_value") || code.equals("version_mismatch")) {
                 return response;
             } else if (code.equals("stale_token")) {
-                manager.locked(() -> hold.lose(code, "the cluster rejected its token", null));
+                manager.locked(() -> hold.loseAsReported(response));
                 grant.check();
             } else if (!response.isTransient() || code.equals("value_quota_exceeded")) {
                 throw response.toException(hold.resource.toString());
