@@ -75,6 +75,16 @@ class Client {
   }
 
   async lead(name, options, work) {
+    try {
+      return await this.#lead(name, options, work);
+    } catch (error) { // the loop often runs in the background, where its result may go unread
+      const label = `election ${String(name)}`;
+      this.#session.warn(`${label}: the leader loop failed, and will not campaign again: ${inspect(error)}`);
+      throw error;
+    }
+  }
+
+  async #lead(name, options, work) {
     if (work === undefined) [options, work] = [undefined, options];
     callback("the last argument", work);
     const names = [resourceName("name", name)];

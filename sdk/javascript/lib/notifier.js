@@ -1,12 +1,14 @@
 "use strict";
 
+const { AsyncResource } = require("node:async_hooks");
 const { inspect } = require("node:util");
 const { onAbort } = require("./abort.js");
 const { LockLostError } = require("./errors.js");
 
 /**
  * Tells the work that its grant has ended. It has no reference to the Grant, so that a discarded grant can be garbage
- * collected while its signal and its listeners keep working.
+ * collected while its signal and its listeners keep working. All listeners run in the asynchronous context in which it
+ * was created, which is that of the acquire.
  */
 class Notifier {
   /** The AbortControllers of the HTTP requests in progress. */
@@ -18,6 +20,7 @@ class Notifier {
   #removeStopListener;
   #controller; // created on demand, because many short critical sections never ask for a signal
   #listeners = new Set();
+  #context = new AsyncResource("sidelock.Grant");
 
   /** stopSignal, if any, also aborts the signal, but is not a loss. */
   constructor(session, hold, stopSignal) {
@@ -35,7 +38,7 @@ class Notifier {
     if (!this.#controller) {
       this.#controller = new AbortController();
       if (!this.#hold.isHeld) this.#controller.abort(this.endError());
-      else this.#removeStopListener = onAbort(this.#stopSignal, () => this.#controller.abort(this.#stopSignal.reason));
+      else this.#removeStopListener = onAbort(this.#stopSignal, () => this.#abortSignal(this.#stopSignal.reason));
     }
     return this.#controller.signal;
   }
@@ -55,14 +58,20 @@ class Notifier {
 
   abort() {
     this.#removeStopListener?.();
-    this.#controller?.abort(this.endError());
+    if (this.#controller) this.#abortSignal(this.endError());
     for (const controller of this.calls) controller.abort();
+  }
+
+  #abortSignal(reason) {
+    this.#context.runInAsyncScope(() => this.#controller.abort(reason));
   }
 
   /** Calls a listener outside the client's own state changes. Its failure must not affect other listeners. */
   #notify(listener) {
-    Promise.resolve(this.#hold.lostError).then(listener).catch((failure) => {
-      this.#session.warn(`${this.#hold.label}: an onLost listener failed: ${inspect(failure)}`);
+    this.#context.runInAsyncScope(() => {
+      Promise.resolve(this.#hold.lostError).then(listener).catch((failure) => {
+        this.#session.warn(`${this.#hold.label}: an onLost listener failed: ${inspect(failure)}`);
+      });
     });
   }
 }

@@ -24,6 +24,21 @@ test("a stopped leader that outlasts closeTimeout is left to expire, and its lat
   await eventually(() => /boom/.test(warnings.join()));
 });
 
+test("an error that ends a leader loop is logged once", async (t) => {
+  const hold = ({ name }) => (name === "forbidden" ? [{ status: 403, code: "forbidden", detail: "denied" }] : undefined);
+  const { client, warnings } = await startFakeSidecar(t, { hold });
+  const fail = () => Promise.reject(new Error("database is down"));
+  for (const [name, options, cause] of [["a", {}, /database/], ["forbidden", {}, /denied/], ["a", { ttl: 1 }, /ttl/]]) {
+    await assert.rejects(client.lead(name, options, fail), cause);
+    assert.equal(warnings.length, 1);
+    assert.match(warnings[0], /will not campaign again/);
+    assert.match(warnings.pop(), cause);
+  }
+  const stop = new AbortController();
+  await client.lead("a", { signal: stop.signal }, ({ signal }) => stop.abort() ?? signal.throwIfAborted());
+  assert.deepEqual(warnings, []);
+});
+
 test("work that never returns holds up neither close nor the exit of the process, and is not released", async () => {
   const name = uniqueName();
   const output = await runProgram(`

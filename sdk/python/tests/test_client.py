@@ -357,4 +357,4 @@ class LeaderLoopTest(TestCase):
         with mock.patch("sidelock._client._acquire", side_effect=errors), mock.patch("sidelock._sync.Latch.wait"):
             with self.assertLogs("sidelock") as logs, self.assertRaises(KeyError):
                 self.client.leader_loop(self.name, print).run()
-        self.assertEqual(len(logs.records), 2)
+        self.assertEqual([record.levelname for record in logs.records], ["WARNING", "WARNING", "ERROR"])

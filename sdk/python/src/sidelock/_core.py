@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import copy
 import os
+import pathlib
 import socket
 import sys
 import weakref
+from typing import TypeVar
 
 from ._callers import current_caller
 from ._endpoint import Endpoint, fork_lock
@@ -20,12 +22,18 @@ from ._tls import Path, TLSFiles
 
 RELEASE_TIMEOUT = 2  # seconds for which close waits for releases
 
+ClientT = TypeVar("ClientT", bound="BaseClient")
+
 
 def _close_manager(managers: list[Manager]) -> Manager | None:
     if not managers or managers[0].pid != os.getpid():
         return None
     managers[0].post(managers[0].close)
     return managers[0]
+
+
+def _absolute(path: Path | None) -> str | None:
+    return str(pathlib.Path(path).absolute()) if path else None
 
 
 class Core:
@@ -41,6 +49,9 @@ class Core:
         unavailable_timeout: Duration,
         close_timeout: Duration,
     ) -> None:
+        # The program may change its working directory later.
+        api_key_file, tls = _absolute(api_key_file), TLSFiles(*map(_absolute, tls))
+        self._arguments = server, api_key, api_key_file, tls, owner, unavailable_timeout, close_timeout
         self.endpoint = Endpoint(server, api_key, api_key_file, tls)
         self.unavailable_timeout = to_seconds("unavailable_timeout", unavailable_timeout)
         self.close_timeout = to_seconds("close_timeout", close_timeout)
@@ -48,6 +59,10 @@ class Core:
         self.closing: Latch[None] = Latch()
         self._managers: list[Manager] = []  # at most one; a list, so that the finalizer can share it
         weakref.finalize(self, _close_manager, self._managers).atexit = False
+
+    def __reduce__(self) -> tuple[object, ...]:
+        """Builds a copy from the arguments alone, so that it has no state and nothing from this environment."""
+        return Core, self._arguments
 
     @property
     def closed(self) -> bool:
@@ -98,6 +113,17 @@ class Core:
         with fork_lock:
             self.closing.set(None)
         return _close_manager(self._managers)
+
+
+class BaseClient:
+    """Gives a shallow copy of a client its own Core, as a deep copy and a pickle have."""
+
+    _core: Core
+
+    def __copy__(self: ClientT) -> ClientT:
+        client = object.__new__(type(self))
+        vars(client).update(vars(self), _core=copy.copy(self._core))
+        return client
 
 
 def raise_if_failed(hold: Hold) -> None:

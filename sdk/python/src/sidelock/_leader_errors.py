@@ -2,11 +2,37 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import sys
+import threading
+from collections.abc import Callable, Iterator
 
 from ._errors import LockLostError, UnavailableError
 from ._hold import Hold
 from ._sync import log
+
+
+@contextlib.contextmanager
+def log_final_error(name: str, is_canceled: Callable[[], bool] = lambda: False) -> Iterator[None]:
+    """Logs the error that ends a leader loop, which often runs in a task or future whose result nobody reads.
+
+    is_canceled reports whether the loop's own task was canceled. The work also raises CancelledError if it awaits
+    something else that was canceled, and that is a failure.
+    """
+    try:
+        yield
+    except BaseException as error:
+        if not (is_canceled() if isinstance(error, asyncio.CancelledError) else _is_exit_request(error)):
+            log.error("election %s: the leader loop failed, and will not campaign again", name, exc_info=error)
+        raise
+
+
+def _is_exit_request(error: BaseException) -> bool:
+    if isinstance(error, SystemExit):  # other threads discard its status
+        return not error.code or threading.current_thread() is threading.main_thread()
+    greenlet_exit = getattr(sys.modules.get("greenlet"), "GreenletExit", GeneratorExit)
+    return isinstance(error, (KeyboardInterrupt, GeneratorExit, greenlet_exit))
 
 
 class LeaderErrors:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from typing import NoReturn
 
 from ._callers import forward_exit, new_thread
 from ._core import Core
@@ -21,6 +22,9 @@ class _BaseObserver:
         self._core, self._name = core, name
         self._closed: Latch[None] = Latch()
         self._previous: list[Leader | None] = []  # empty until the first state is returned
+
+    def __reduce__(self) -> NoReturn:
+        raise TypeError("an observer cannot be copied or pickled; pass the client, and call observe on it")
 
     def close(self) -> None:
         """Ends the iteration, even if it is waiting. Any thread or a signal handler may call it."""

@@ -110,30 +110,27 @@ def first_of(*latches: Latch[Any]) -> Iterator[Latch[None]]:
             latch.remove_listener(listener)
 
 
-class _Wakeups(threading.local):
-    batch: dict[asyncio.AbstractEventLoop, list[asyncio.Future[None]]] | None = None
-
-
-_wakeups = _Wakeups()
+# A thread-local would be shared by all greenlets if it were created before gevent's monkey-patching.
+_batches: dict[threading.Thread, dict[asyncio.AbstractEventLoop, list[asyncio.Future[None]]]] = {}
 
 
 @contextlib.contextmanager
 def batched_wakeups() -> Iterator[None]:
     """Wakes each event loop once for all latches that the block sets, because a wakeup takes a system call."""
-    _wakeups.batch = {}
+    thread = threading.current_thread()
+    _batches[thread] = {}
     try:
         yield
     finally:
-        batch, _wakeups.batch = _wakeups.batch, None
-        for loop, futures in batch.items():
+        for loop, futures in _batches.pop(thread).items():
             call_in_loop(loop, functools.partial(_resolve, *futures))
 
 
 def _wake(future: asyncio.Future[None]) -> None:
-    if _wakeups.batch is None:
+    if (batch := _batches.get(threading.current_thread())) is None:
         call_in_loop(future.get_loop(), functools.partial(_resolve, future))
     else:
-        _wakeups.batch.setdefault(future.get_loop(), []).append(future)
+        batch.setdefault(future.get_loop(), []).append(future)
 
 
 def _resolve(*futures: asyncio.Future[None]) -> None:

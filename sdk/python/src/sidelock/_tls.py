@@ -51,7 +51,8 @@ class TLSConfig:
         loaded = self._loaded
         try:
             content = self._read()
-            if content != loaded.content:
+            # gevent's monkey-patching replaces the class, and an earlier context cannot wrap its sockets.
+            if content != loaded.content or not isinstance(loaded.context, ssl.SSLContext):
                 loaded = self._loaded = self._load(content)
             self._failing = False
         except OSError as error:

@@ -12,8 +12,9 @@ import java.util.function.Consumer;
  * own, which keeps the JVM running. The task is interrupted once, when the leadership is lost or the loop is closed.
  *
  * <p>The loop campaigns again after a loss or a transfer, and during an outage. It exits when it is closed, when the
- * task returns or throws while it still leads, or when the cluster rejects the candidacy. An exception that the task
- * throws after a loss is logged. The loop is safe for concurrent use.
+ * task returns or throws while it still leads, or when the cluster rejects the candidacy. An exception that ends the
+ * loop is logged, and the loop never restarts. An exception that the task throws after a loss is only logged. The loop
+ * is safe for concurrent use.
  *
  * <p>The class is not final, so that tests can mock it.
  */
@@ -68,11 +69,15 @@ public class LeaderLoop implements AutoCloseable {
         } catch (Throwable e) {
             if (!closed || !isInterrupt(e)) {
                 failure = e;
-                Notifier.log(Level.ERROR, "election " + election + ": the leader loop failed", e);
+                logFailure(e);
             }
         } finally {
             finished.complete(failure);
         }
+    }
+
+    private void logFailure(Throwable e) {
+        Notifier.log(Level.ERROR, "election " + election + ": the leader loop failed, and will not campaign again", e);
     }
 
     /** Campaigns and runs the task once, and reports whether to campaign again. */
@@ -210,9 +215,13 @@ public class LeaderLoop implements AutoCloseable {
     private void abandonTask(String detail) {
         manager.locked(() -> {
             if (current != null) {
+                var failure = current.newLoss("close_timeout", detail, null).toException();
+                if (current.signal.loss != null && !finished.isDone()) { // only the first loss of a grant is logged
+                    Notifier.LOGGING.execute(() -> logFailure(failure));
+                }
                 current.lose("close_timeout", detail, null);
                 current.leaveToExpire();
-                finished.complete(current.newLoss("close_timeout", detail, null).toException());
+                finished.complete(failure);
             }
         });
     }

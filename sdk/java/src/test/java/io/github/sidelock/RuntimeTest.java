@@ -179,6 +179,34 @@ public class RuntimeTest {
         assertTrue(assertThrows(ExecutionException.class, loop.get()::await).getCause() instanceof LockLostException);
     }
 
+    private long countFinalErrors(LeaderLoop loop) {
+        var failure = assertThrows(ExecutionException.class, loop::await).getCause();
+        return log.stream()
+            .filter(entry -> entry.getThrown() == failure && entry.getMessage().contains("will not campaign again"))
+            .count();
+    }
+
+    @Test
+    public void errorThatEndsALeaderLoopIsLoggedOnce() {
+        assertEquals(1, countFinalErrors(client.lead(name, "", leadership -> { throw new IOException("disk full"); })));
+        assertEquals(1, countFinalErrors(client.lead(name, "", leadership -> { throw new StackOverflowError(); })));
+        assertEquals(1, countFinalErrors(client.lead(name, "", leadership -> { throw new InterruptedException(); })));
+        assertEquals(1, countFinalErrors(client.lead("", "", leadership -> {})));
+    }
+
+    @Test
+    public void closeTimeoutAfterALossIsLoggedOnce() throws Exception {
+        var loop = newClient(Duration.ofMillis(10)).lead(name, "", LONG_TTL, leadership -> {
+            terms.add(leadership);
+            finish.acquireUninterruptibly();
+        });
+        SIDECAR.lose(terms.take());
+        loop.close();
+        loop.close();
+        CompletableFuture.runAsync(() -> {}, Notifier.LOGGING).get();
+        assertEquals(1, countFinalErrors(loop));
+    }
+
     @Test
     public void failedCleanupIsLoggedAfterALossAndThrownAfterAStop() throws Exception {
         var failure = new IOException("stale fencing token");
