@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"strconv"
 	"sync"
 	"time"
 
@@ -63,6 +64,7 @@ func (l *lockFlags) renewAndPrintToken(ctx context.Context, inv *invocation, cl 
 type acquireLockCommand struct {
 	TTL   time.Duration `flag:"ttl" required:"" placeholder:"TIME" help:"Time after which the lock expires unless it is renewed, up to 24h. Required."`
 	Wait  time.Duration `flag:"wait" placeholder:"TIME" help:"Maximum time to wait for the lock. Default: do not wait."`
+	Limit int           `flag:"limit" placeholder:"N" help:"Maximum number of holders, including this one. Default: 1."`
 	Owner string        `flag:"owner" placeholder:"TEXT" help:"Owner name shown to other clients. Default: host name."`
 	lockFlags
 }
@@ -76,6 +78,11 @@ func (a *acquireLockCommand) Run(ctx context.Context, inv *invocation) error {
 		validateOwner(inv, a.Owner),
 	); err != nil {
 		return err
+	}
+	if inv.flags.IsSet("limit") {
+		if err := flags.CheckRange(inv.flags, "limit", a.Limit, 1, lease.MaxHolders); err != nil {
+			return err
+		}
 	}
 	progress := newProgressReporter(inv, nil)
 	defer progress.out.Flush()
@@ -123,6 +130,9 @@ func (a *acquireLockCommand) acquire(ctx context.Context, progress *progressRepo
 		return err
 	}
 	params := url.Values{"lease": {id}, "ttl": {a.TTL.String()}, "wait": {wait.String()}}
+	if a.Limit != 0 {
+		params.Set("limit", strconv.Itoa(a.Limit))
+	}
 	if a.Owner != "" {
 		params.Set("owner", a.Owner)
 	} else if host, err := os.Hostname(); err == nil && lease.ValidateOwner(host) == nil {

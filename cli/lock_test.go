@@ -100,7 +100,8 @@ func TestLockRenew_LateResponseOrPendingRelease_Fails(t *testing.T) {
 func TestLockAcquire_InvalidFlags_CreateNoFile(t *testing.T) {
 	s := newFakeSidecar(t)
 	file := s.grantLeases(t)
-	for _, flags := range []string{"", "--ttl 0s", "--ttl 25h", "--ttl 1m --wait -1s", "--ttl 1m --owner \x01"} {
+	for _, flags := range []string{"", "--ttl 0s", "--ttl 25h", "--ttl 1m --wait -1s", "--ttl 1m --owner \x01",
+		"--ttl 1m --limit 0", "--ttl 1m --limit -1", "--ttl 1m --limit 1000000"} {
 		invokeOn(t, s, ExitUsage, append([]string{"lock", "acquire", "a", "--file", file}, strings.Fields(flags)...)...)
 		if _, err := os.Stat(file); err == nil {
 			t.Fatalf("%q: the file was created", flags)

@@ -201,6 +201,15 @@ func TestCIRecipes_SharedFileLostLockOrNoDirectory_FailStep(t *testing.T) {
 	})
 }
 
+func TestLockAcquire_Limit_AdmitsThatManyHolders(t *testing.T) {
+	t.Parallel()
+	term := openTerminal(t, testcluster.Start(t, 1), testcluster.PathWithSidelock(t))
+	term.do(`slot() { sidelock lock $1 reboot --file $2.lease "${@:3}" &>/dev/null; echo $?; }`)
+	term.do(`acquire() { slot acquire $1 --ttl 1h --limit 2; }`)
+	term.do("acquire host-1; acquire host-2; acquire host-3", "0", "0", "75")
+	term.do("slot release host-1; acquire host-3; slot renew host-2; acquire host-1", "0", "0", "0", "75")
+}
+
 func TestCIRecipes_FirstStepSkipped_CleanupSucceeds(t *testing.T) {
 	forEachCIRecipe(t, func(_ *testing.T, j *ciJob) { j.start(j.cleanup).wantSuccess() })
 }
