@@ -177,7 +177,7 @@ const commands = {
     return "canceled";
   },
   async drop(task, name, ttl, ...words) {
-    const grant = await client.lock(decodeURIComponent(name), { ttl: `${ttl}s` });
+    const grant = await client.lock(decodeURIComponent(name), parseOptions(task, ttl, words)[0]);
     if (words.includes("detach=true")) grant.detach();
     setFlagsFromString("--expose-gc");
     setInterval(runInNewContext("gc"), 200);

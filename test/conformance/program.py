@@ -143,8 +143,10 @@ class ThreadTask(Task):
         for leader in observer:
             self.emit("leader", leader.value if leader else "-")
 
-    def drop(self, ttl, detach=False):
-        grant = client.lock(unquote(self.name), ttl=float(ttl))
+    def drop(self, ttl, *pairs):
+        options = parse_options(pairs)
+        detach = options.pop("detach", False)
+        grant = client.lock(unquote(self.name), ttl=float(ttl), **options)
         if detach:
             grant.detach()
         token = grant.token
@@ -259,12 +261,15 @@ class AsyncTask(Task):
             self.emit(outcome_of(error))
 
 
+def parse_options(pairs):
+    return {key: OPTION_TYPES.get(key, str)(value) for key, value in (pair.split("=", 1) for pair in pairs)}
+
+
 def start(command, label, name, *args):
     options = {"wait": None if args[0] == "-" else float(args[0])} if command == "lock" else {}
     ttl, *pairs = args[len(options):]
     options["ttl"] = float(ttl)
-    for key, value in (pair.split("=", 1) for pair in pairs):
-        options[key] = OPTION_TYPES.get(key, str)(value)
+    options.update(parse_options(pairs))
     if options.pop("async", False):
         task = AsyncTask(label, name)
         loop.call_soon_threadsafe(task.start, options)

@@ -181,6 +181,23 @@ func TestRule3_GrantCollectedDuringWork_WarnsAndStaysHeld(t *testing.T) {
 	})
 }
 
+func TestRule3_GrantCollected_WarningNamesRemedyThatFreesLock(t *testing.T) {
+	forEachLanguage(t, func(f *fixture, p *program) {
+		unbounded, bounded := p.lockName("forever"), p.lockName("bounded")
+		p.send("drop", "bounded", bounded, shortTTL, "max_hold=1")
+		p.await("bounded", "acquired")
+		p.send("drop", "forever", unbounded, longTTL)
+		p.awaitLog(unbounded, "garbage collected")
+		isNamed := func(option string) bool { return p.hasLogged(unbounded, "garbage collected", option) }
+		if !slices.ContainsFunc([]string{"max_hold", "maxHold", "MaxHold"}, isNamed) {
+			f.t.Error("the warning does not name the maximum hold time")
+		}
+		if !f.becomesFree(bounded, testenv.Timeout) {
+			f.t.Error("the maximum hold time did not free the lock")
+		}
+	})
+}
+
 func TestRule4_NestedAcquire_NeverQueuesOrOvertakes(t *testing.T) {
 	forEachLanguage(t, func(f *fixture, p *program) {
 		for _, tc := range []struct {

@@ -8,6 +8,6 @@
 // faults that a page cannot show.
 //
 // The tests that run commands have the build tag e2e. They need bash, curl, jq, python3, setpriv, setsid, timeout and
-// PostgreSQL. The tests of the client examples also need node and java, and those of the Python schedulers need
-// python3-celery and python3-apscheduler.
+// PostgreSQL. The tests of the client examples also need node and java, and those of the recipes for Celery,
+// APScheduler, Django and Spring need the Debian packages that .ci/install lists.
 package recipes

@@ -99,13 +99,14 @@ var indent = regexp.MustCompile(`(?m)^[ \t]+`)
 
 // TestPages_Snippet_IsPartOfAnExample detects code in the documentation that no test runs. The API page's other
 // console blocks are run by test/e2e, its Python client is run by plain_client_test.go, and Go blocks are run by the
-// tests of package client. The sh, crontab and haproxy blocks need a production environment and are not run.
+// tests of package client. transactions_test.go runs the blocks for Django and Spring. The sh, crontab and haproxy
+// blocks need a production environment and are not run.
 func TestPages_Snippet_IsPartOfAnExample(t *testing.T) {
 	texts := slices.Collect(maps.Values(readExamples(t)))
 	for path, elsewhere := range map[string][]string{
-		recipesPage: {"```sh", "```crontab"}, electionPage: {"```go", "```haproxy", "```sh"}, languagesPage: nil,
+		recipesPage: {"```sh", "```crontab"}, electionPage: {"```go", "```haproxy", "```sh"},
 		tourPage: {devBlock, "```sh"}, fencingPage: nil, shardingPage: {"```sh"},
-		apiPage: {"```console", "```nginx", "```python", "```sh"},
+		apiPage: {"```console", "```nginx", "```python", "```sh"}, languagesPage: {"```java", "```python"},
 	} {
 		for _, s := range readPage(t, path).snippets {
 			part := func(text string) bool {

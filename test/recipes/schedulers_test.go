@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -125,21 +126,51 @@ def send_report():
         sys.exit("failed")
 
 time.time = lambda: int(sys.argv[1])
-hourly_report()
-print("returned")
+try:
+    hourly_report()
+    print("returned")
+except sidelock.SidelockError as error:
+    print(type(error).__name__)
 `
 	term := openPythonTerminal(t, testcluster.Start(t, 1), scheduledJobsSnippet(t, "hourly_report")+worker)
 	term.do("python3 shop.py 0 echo sent", "sent", "returned")
 	term.do("python3 shop.py 3599 echo repeated", "returned")
 	term.do("python3 shop.py 3600 false", "failed")
-	term.do("python3 shop.py 3601 echo retried", "returned")
-	term.do("python3 shop.py 7200 python3 shop.py 7201 echo overlapped", "returned", "returned")
+	term.do("python3 shop.py 3601 echo retried", "RoundFailedError")
+	// The duplicate does not wait out its minute, because the report that it overlaps is waiting for it.
+	term.do("sed s/wait=60/wait=0.1/ shop.py >duplicate.py")
+	term.do("python3 shop.py 7200 python3 duplicate.py 7201 echo overlapped", "LockHeldError", "returned")
+}
+
+func TestRoundRecipe_CeleryRetryOrDuplicate_SucceedsOnlyIfRoundIsDone(t *testing.T) {
+	t.Parallel()
+	requirePythonModule(t, "celery")
+	recipe := scheduledJobsSnippet(t, "hourly_report")
+	for _, c := range []struct{ name, options, scenario, want string }{
+		{"retry", "", "retry", "FAILURE RoundFailedError after 1 attempts"},
+		{"retry with max_attempts", ", max_attempts=2", "retry", "SUCCESS NoneType after 2 attempts"},
+		{"duplicate of a success", "", "duplicate 0", "SUCCESS NoneType after 0 attempts"},
+		{"duplicate of a failure", "", "duplicate 1", "FAILURE RoundFailedError after 0 attempts"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			source := strings.Replace(recipe, "round=hour", "round=hour"+c.options, 1)
+			term := openPythonTerminal(t, testcluster.Start(t, 1), fillTemplate(t, "celery_round.py", source))
+			term.do(systemPython+" shop.py "+c.scenario, c.want)
+		})
+	}
 }
 
 // scheduledJobsSnippet returns the first code block of the guide that contains text.
 func scheduledJobsSnippet(t *testing.T, text string) string {
 	t.Helper()
-	p := readPage(t, "docs/guides/scheduled-jobs.md")
+	return findSnippet(t, "docs/guides/scheduled-jobs.md", text)
+}
+
+// findSnippet returns the first code block of a page that contains text.
+func findSnippet(t *testing.T, path, text string) string {
+	t.Helper()
+	p := readPage(t, path)
 	for _, s := range p.snippets {
 		if strings.Contains(s.text, text) {
 			return strings.TrimSpace(s.text)
@@ -147,6 +178,13 @@ func scheduledJobsSnippet(t *testing.T, text string) string {
 	}
 	t.Fatalf("%s has no code block with %q", p.path, text)
 	return ""
+}
+
+// fillTemplate returns a program from testdata, with recipe in place of its RECIPE comment.
+func fillTemplate(t *testing.T, name, recipe string) string {
+	t.Helper()
+	template := readText(t, "test/recipes/testdata/"+name)
+	return regexp.MustCompile(`(?m)(#|//) RECIPE$`).ReplaceAllLiteralString(template, recipe)
 }
 
 // openPythonTerminal opens a terminal that has the CLI, the Python client, and source in the file shop.py.

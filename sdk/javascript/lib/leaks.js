@@ -10,7 +10,7 @@ class LeakDetector {
     this.#registry = new FinalizationRegistry((label) => {
       if (session.closed) return;
       session.warn(`${label} was garbage collected without a release, and may stay held until the client is closed; ` +
-        "release it, or call detach() if this is intended");
+        "use withLock or `await using`, set maxHold to limit the time, or call detach() to keep it on purpose");
     });
   }
 
