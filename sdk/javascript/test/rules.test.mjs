@@ -76,7 +76,9 @@ test("close stops a leader without a loss, and lead reports an error of the drai
     await leadership.setValue("draining");
     throw new Error("boom", { cause: leadership.signal.reason });
   }), /boom/);
-  assert.deepEqual(warnings, []);
+  await nextTurn(); // a loss would be logged by then
+  assert.equal(warnings.length, 1);
+  assert.match(warnings[0], /will not campaign again: Error: boom/);
 });
 
 test("a collected grant stays held, and its signal still reports a loss", async (t) => {
