@@ -31,6 +31,7 @@ type scenario struct {
 	otherUser   bool
 	hookTakes   time.Duration // 0 if there is no hook
 	hookErr     error
+	namingTakes time.Duration // how long DescribeRemainingProcesses takes
 }
 
 const (
@@ -228,6 +229,11 @@ func (w *world) Kill() {
 	w.exitAll(process.ExitStatus{Code: 137, Signal: "SIGKILL"})
 }
 
+func (w *world) DescribeRemainingProcesses() string {
+	time.Sleep(w.namingTakes)
+	return "child, escaped"
+}
+
 func (w *world) exitAll(status process.ExitStatus) {
 	w.after(signalDelay, func(w *world) {
 		w.endLeftover()
@@ -235,12 +241,11 @@ func (w *world) exitAll(status process.ExitStatus) {
 	})
 }
 
-func (w *world) Context() context.Context           { return w.ctx }
-func (w *world) UntilDeadline() time.Duration       { defer w.lock()(); return max(0, w.deadline-w.now()) }
-func (w *world) AllExited() bool                    { defer w.lock()(); return w.status != nil && !w.leftover }
-func (w *world) CurrentStop() uint64                { defer w.lock()(); return w.stop }
-func (w *world) GroupIsAlive() bool                 { return !w.AllExited() }
-func (w *world) LacksSignalPermission() bool        { return w.otherUser }
-func (w *world) HasNestedSupervisor() bool          { return false }
-func (w *world) DescribeRemainingProcesses() string { return "child, escaped" }
-func (w *world) ResumeGroup()                       {}
+func (w *world) Context() context.Context     { return w.ctx }
+func (w *world) UntilDeadline() time.Duration { defer w.lock()(); return max(0, w.deadline-w.now()) }
+func (w *world) AllExited() bool              { defer w.lock()(); return w.status != nil && !w.leftover }
+func (w *world) CurrentStop() uint64          { defer w.lock()(); return w.stop }
+func (w *world) GroupIsAlive() bool           { return !w.AllExited() }
+func (w *world) LacksSignalPermission() bool  { return w.otherUser }
+func (w *world) HasNestedSupervisor() bool    { return false }
+func (w *world) ResumeGroup()                 {}

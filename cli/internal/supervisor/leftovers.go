@@ -48,11 +48,11 @@ func (s *supervisor) stopLeftovers() endReason {
 		return allExited
 	}
 	if s.Linger == 0 || s.stopSignalCount > 1 || s.grantAtRisk() {
-		s.Printf("%s exited and left processes behind; terminating %s", s.name, s.describeProcesses())
+		s.Printf("%s exited and left processes behind; terminating %s", s.name, s.describeLeftovers())
 		return leftoversAfterStop
 	}
 	s.Printf("%s exited and left processes behind; waiting up to %s (--linger) or until a second signal for %s", s.name,
-		display.FlagValue(s.Linger), s.describeProcesses())
+		display.FlagValue(s.Linger), s.describeLeftovers())
 	s.startHook()
 	reachedGroup := s.lastRequest == syscall.SIGINT || s.lastRequest == syscall.SIGQUIT
 	s.processes.TerminateLeftovers(!reachedGroup)
@@ -60,7 +60,7 @@ func (s *supervisor) stopLeftovers() endReason {
 	if reason == allExited {
 		return leftoversStopped
 	}
-	s.Printf("terminating %s: %s", s.describeProcesses(), detail)
+	s.Printf("terminating %s: %s", s.describeLeftovers(), detail)
 	if reason == lingerAborted {
 		return leftoversAfterStop
 	}
@@ -69,6 +69,14 @@ func (s *supervisor) stopLeftovers() endReason {
 
 func (s *supervisor) hasLeftovers() bool {
 	return s.processes.GroupIsAlive() || !s.processes.AllExited()
+}
+
+// describeLeftovers names the leftovers if there is time for it, which takes a scan of all processes on the machine.
+func (s *supervisor) describeLeftovers() string {
+	if s.grantAtRisk() {
+		return "the remaining processes"
+	}
+	return s.describeProcesses()
 }
 
 func (s *supervisor) describeProcesses() string {
