@@ -3,6 +3,7 @@ package cli
 import (
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -115,4 +116,27 @@ func TestNested_TerminateLeftovers_SkipsInnerCommand(t *testing.T) {
 		return nil
 	}}
 	ch.TerminateLeftovers(true)
+}
+
+// An interactive program restores the terminal's settings before it exits, which stops it unless it has the terminal.
+func TestRun_StoppedLauncher_ToolCanRestoreTerminal(t *testing.T) {
+	t.Parallel()
+	for name, stop := range map[string]func(*testing.T, *testProcess, *os.File){
+		"Ctrl-C":  func(t *testing.T, _ *testProcess, keyboard *os.File) { typeKeys(t, keyboard, ctrlC) },
+		"SIGTERM": func(_ *testing.T, p *testProcess, _ *os.File) { p.signal(syscall.SIGTERM) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			const tool = `stty -echo </dev/tty; ` + toolScript + `; stty echo </dev/tty; echo restored`
+			script := `env --default-signal=INT sh -c "$0" & exec sleep 1000`
+			s, p, keyboard, h := runOnTerminal(t, slices.Concat([]string{"--linger=1h"}, shellArgs(script), []string{tool}))
+			p.out.await(t, "ready")
+			stop(t, p, keyboard)
+			awaitForeground(t, keyboard, p.programPID())
+			finishTool(t, p)
+			p.out.await(t, "restored")
+			expectRelease(t, s, h, p)
+			wantToolSignals(t, p, 1)
+		})
+	}
 }

@@ -50,10 +50,7 @@ func (ch *Child) wait() ExitStatus {
 		case status.Stopped(), status.Continued(): // the BSDs report SIGSTOP as Continued; see isContinued
 			stops++
 			ch.currentStop.Store(stops)
-			select {
-			case ch.Stopped <- status.StopSignal():
-			default: // already reported
-			}
+			ch.reportStop(status.StopSignal())
 		case status.Signaled():
 			return ExitStatus{
 				Code:   exitSignalBase + int(status.Signal()),
@@ -62,6 +59,13 @@ func (ch *Child) wait() ExitStatus {
 		case status.Exited():
 			return ExitStatus{Code: status.ExitStatus()}
 		}
+	}
+}
+
+func (ch *Child) reportStop(s syscall.Signal) {
+	select {
+	case ch.Stopped <- s:
+	default: // already reported
 	}
 }
 
@@ -188,14 +192,19 @@ func (ch *Child) AllExited() bool {
 }
 
 // GroupIsAlive reaps the zombies of the command's process group, and reports whether the group has a live member. Unlike
-// AllExited, it kills nothing. It must be called only after receiving from ch.Exited.
+// AllExited, it kills nothing. If an adopted member has stopped to wait for the terminal, it sends that signal on
+// [Child.Stopped]. It must be called only after receiving from ch.Exited.
 func (ch *Child) GroupIsAlive() bool {
 	if ch.stoppedForScan {
 		ch.ResumeGroup() // if both signals below arrive during one fork, the new process gets only SIGSTOP
 	}
 	for {
-		if pid, _ := syscall.Wait4(-ch.PGID, nil, syscall.WNOHANG, nil); pid <= 0 {
+		var status syscall.WaitStatus
+		if pid, _ := syscall.Wait4(-ch.PGID, &status, syscall.WNOHANG|syscall.WUNTRACED, nil); pid <= 0 {
 			break
+		}
+		if s := status.StopSignal(); s == syscall.SIGTTIN || s == syscall.SIGTTOU {
+			ch.reportStop(s)
 		}
 	}
 	if errors.Is(ch.SendSignal(-ch.PGID, 0), syscall.ESRCH) {

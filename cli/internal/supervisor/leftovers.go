@@ -107,6 +107,8 @@ func (s *supervisor) linger(stopping bool) (reason endReason, detail string) {
 			return timedOut, "--timeout has expired"
 		case event == eventStopSignal && (!stopping || s.stopSignalCount > 1), isHupOrQuit(sig):
 			return lingerAborted, "got " + signalNames[sig]
+		case event == eventCommandStopped && stopping:
+			s.terminal.HandleCommandStop(sig.(syscall.Signal)) // a program may restore the terminal as it exits
 		case event == eventSuspend:
 			s.Printf("this job cannot be suspended, because its command has exited; use Ctrl-C to stop it")
 		}
