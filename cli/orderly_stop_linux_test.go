@@ -140,3 +140,22 @@ func TestRun_StoppedLauncher_ToolCanRestoreTerminal(t *testing.T) {
 		})
 	}
 }
+
+// The keyboard's signals go to whoever has the terminal, so a leftover that kept it could not be interrupted.
+func TestRun_LeftoverUsedTerminal_CtrlCStillEndsWait(t *testing.T) {
+	t.Parallel()
+	const tool = `trap '' INT TERM; echo ready; until [ -e "$ALIVE.finish" ]; do sleep 0.02; done; ` +
+		`stty echo </dev/tty; echo tool finished; exec sleep 1000`
+	args := slices.Concat([]string{"--linger=1h"}, killAfterArgs(0, `sh -c "$0" & exec sleep 1000`), []string{tool})
+	s, p, keyboard, h := runOnTerminal(t, args)
+	p.out.await(t, "ready")
+	p.signal(syscall.SIGTERM)
+	p.out.await(t, "waiting up to 1h")
+	finishTool(t, p)
+	awaitForeground(t, keyboard, p.programPID())
+	typeKeys(t, keyboard, ctrlZ)
+	p.out.await(t, "cannot be suspended")
+	typeKeys(t, keyboard, ctrlC)
+	expectRelease(t, s, h, p)
+	p.awaitCommandDead()
+}

@@ -109,6 +109,8 @@ func (s *supervisor) linger(stopping bool) (reason endReason, detail string) {
 			return lingerAborted, "got " + signalNames[sig]
 		case event == eventCommandStopped && stopping:
 			s.terminal.HandleCommandStop(sig.(syscall.Signal)) // a program may restore the terminal as it exits
+		case event == eventTick:
+			s.terminal.ReclaimTerminal() // a leftover that needs it again asks again
 		case event == eventSuspend:
 			s.Printf("this job cannot be suspended, because its command has exited; use Ctrl-C to stop it")
 		}
