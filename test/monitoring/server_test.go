@@ -38,7 +38,7 @@ func startPrometheusForNamespaces(t *testing.T, owner *testcluster.Cluster, prog
 	var targets []string
 	for namespace, cluster := range byNamespace {
 		for _, n := range cluster.Nodes {
-			address := awaitLogMatch(t, n.Name, n.Log, `msg="serving probes and metrics" addr=(\S+)`)
+			address := opsAddress(t, n)
 			targets = append(targets, fmt.Sprintf("{targets: [%q], labels: {namespace: %q}}", address, namespace))
 		}
 	}
@@ -57,6 +57,12 @@ scrape_configs: [{job_name: sidelock, static_configs: [%s]}]
 		"--web.listen-address", "127.0.0.1:0")
 	address := awaitLogMatch(t, "Prometheus", func() string { return readFile(t, log) }, `msg="Listening on" address=(\S+)`)
 	return &prometheus{t, "http://" + address}
+}
+
+// opsAddress returns the address of a node's operations port, which Prometheus puts into the label instance.
+func opsAddress(t *testing.T, n *testcluster.Node) string {
+	t.Helper()
+	return awaitLogMatch(t, n.Name, n.Log, `msg="serving probes and metrics" addr=(\S+)`)
 }
 
 // awaitLogMatch waits until a log matches the regular expression line, and returns its first submatch.
