@@ -34,7 +34,7 @@ func TestNginx_Buffering_OnlyGoAcquires(t *testing.T) {
 
 func TestNginx_DocumentedSettings_AllClientsAcquire(t *testing.T) {
 	t.Parallel()
-	guide, err := os.ReadFile("../../docs/guides/http-api.md")
+	guide, err := os.ReadFile("../../docs/guides/streams-and-leases.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,7 +13,9 @@ import (
 const apiPage = "docs/guides/http-api.md"
 
 // minCommandsByPage lists the pages whose transcripts are run, with the minimum number of commands expected on each.
-var minCommandsByPage = map[string]int{apiPage: 30, "sdk/README.md": 1, "docs/operations/monitoring.md": 3}
+var minCommandsByPage = map[string]int{
+	apiPage: 25, "docs/guides/streams-and-leases.md": 5, "sdk/README.md": 1, "docs/operations/monitoring.md": 3,
+}
 
 func readPage(t *testing.T, page string) string {
 	t.Helper()

@@ -12,6 +12,7 @@ import (
 const (
 	recipesPage   = "docs/guides/recipes.md"
 	apiPage       = "docs/guides/http-api.md"
+	streamsPage   = "docs/guides/streams-and-leases.md"
 	electionPage  = "docs/guides/leader-election.md"
 	fencingPage   = "docs/concepts/fencing.md"
 	languagesPage = "docs/guides/other-languages.md"
@@ -97,8 +98,8 @@ func TestExamples_EachFile_IsRun(t *testing.T) {
 
 var indent = regexp.MustCompile(`(?m)^[ \t]+`)
 
-// TestPages_Snippet_IsPartOfAnExample detects code in the documentation that no test runs. The API page's other
-// console blocks are run by test/e2e, its Python client is run by plain_client_test.go, and Go blocks are run by the
+// TestPages_Snippet_IsPartOfAnExample detects code in the documentation that no test runs. The API pages' other
+// console blocks are run by test/e2e, the Python client is run by plain_client_test.go, and Go blocks are run by the
 // tests of package client. transactions_test.go runs the blocks for Django and Spring. The sh, crontab and haproxy
 // blocks need a production environment and are not run.
 func TestPages_Snippet_IsPartOfAnExample(t *testing.T) {
@@ -106,7 +107,8 @@ func TestPages_Snippet_IsPartOfAnExample(t *testing.T) {
 	for path, elsewhere := range map[string][]string{
 		recipesPage: {"```sh", "```crontab"}, electionPage: {"```go", "```haproxy", "```sh"},
 		tourPage: {devBlock, "```sh"}, fencingPage: nil, shardingPage: {"```sh"},
-		apiPage: {"```console", "```nginx", "```python", "```sh"}, languagesPage: {"```java", "```python"},
+		apiPage: {"```console", "```python", "```sh"}, streamsPage: {"```console", "```nginx"},
+		languagesPage: {"```java", "```python"},
 	} {
 		for _, s := range readPage(t, path).snippets {
 			part := func(text string) bool {

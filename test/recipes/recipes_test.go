@@ -40,7 +40,12 @@ func TestFencingPage_HTTPService_RejectsStaleWrite(t *testing.T) {
 // TestAPIPage_Streams_OutputMatches runs the API page's examples of streams and of the admin socket.
 func TestAPIPage_Streams_OutputMatches(t *testing.T) {
 	t.Parallel()
-	runPage(t, readPage(t, apiPage), 6)
+	runPage(t, readPage(t, apiPage), 4)
+}
+
+func TestStreamsPage_OutputMatches(t *testing.T) {
+	t.Parallel()
+	runPage(t, readPage(t, streamsPage), 2)
 }
 
 // TestElectionPage_OutputMatches runs the terminal blocks of the leader election guide. Each block uses its own
