@@ -63,7 +63,7 @@ stop_renewing() {
 # Runs in the background. Acquires and renews the lease.
 renew_loop() {
   trap stop_renewing TERM
-  local sent_at delay_ms fields
+  local sent_at at delay_ms fields
   while kill -0 $$ 2>/dev/null; do # stop renewing once the script has exited
     read_clock
     sent_at=$now delay_ms=1000
@@ -94,7 +94,8 @@ renew_loop() {
       if [[ $fields = '["standby",'* ]]; then
         state=standby delay_ms=0
       elif [[ $fields =~ ^\[\"[a-z]+\",([0-9]+),([0-9]+),([0-9]+)\]$ ]]; then
-        save_grant "${BASH_REMATCH[1]}" $((sent_at + BASH_REMATCH[2] + BASH_REMATCH[3]))
+        at=$((sent_at + BASH_REMATCH[2])) # later than now only if this clock has fallen behind
+        save_grant "${BASH_REMATCH[1]}" $(((at < now ? at : now) + BASH_REMATCH[3]))
         [ "$state" != standby ] || delay_ms=0 # a new leader's first renewal confirms a transfer
         state=holding
       else # Bash would evaluate text in arithmetic as code

@@ -135,6 +135,22 @@ func TestLockScript_GrantAfterWait_RenewsOnlyIfDeadlineIsTooClose(t *testing.T) 
 	}
 }
 
+// The script's clock stands still during the wait, as in a paused virtual machine. The grant has only a second left,
+// however long the sidecar says that the request took, so the script must ask again before it starts.
+func TestScripts_ClockFallsBehindDuringWait_CountFromArrival(t *testing.T) {
+	t.Parallel()
+	grant := exchange{method: "POST", status: 200, body: grantJSON(9, scriptedTTL, time.Second)}
+	t.Run("lock.sh", func(t *testing.T) {
+		term := openScriptedTerminal(t, grant, exchange{method: "PUT", status: 200, body: grantJSON(9, 0, scriptedTTL)})
+		term.do("./lock.sh locks/a", "working, token 9", "stopped")
+	})
+	t.Run("hold.sh", func(t *testing.T) {
+		// The tokens differ only to show which stream started the command.
+		term := openScriptedTerminal(t, grant, exchange{method: "POST", status: 200, body: grantJSON(10, 0, scriptedTTL)})
+		term.do("./hold.sh a -- printenv FENCING_TOKEN", "10")
+	})
+}
+
 // The work starts without a renewal. One follows immediately, because it confirms a transfer of the leadership.
 func TestLockScript_StandbyIsElected_WorksAndConfirms(t *testing.T) {
 	t.Parallel()

@@ -81,6 +81,7 @@ func TestPlainClient_ScriptedSidecar_FollowsRules(t *testing.T) {
 	}{
 		"long wait":             {response{201, 50, 50, 15}, renewed, 20, "POST PUT PUT PUT DELETE"},
 		"first deadline passed": {response{201, 50, 30, 15}, renewed, 20, "POST PUT PUT PUT PUT DELETE"},
+		"clock fell behind":     {response{201, 0, 50, 15}, response{status: 410}, 6, "POST PUT DELETE"},
 		"held":                  {response{status: 423}, renewed, 0, "POST DELETE"},
 		"lost":                  {granted, response{status: 410}, 6, "POST PUT DELETE"},
 		"renewals fail":         {granted, response{status: 503}, 15, "POST" + strings.Repeat(" PUT", 10) + " DELETE"},
