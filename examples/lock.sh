@@ -68,13 +68,7 @@ renew_loop() {
     read_clock
     sent_at=$now delay_ms=1000
     case $state in
-      '')
-        case $url in
-          */v1/locks/*) request POST 3610 -d "ttl=${ttl}s" -d wait=1h ;;
-          *) request POST $((ttl / 3)) -d "ttl=${ttl}s" ;;
-        esac
-        ;;
-      standby) request PUT $((ttl * 2 / 3)) -d "wait=$((ttl / 3))s" ;; # wait to become the leader
+      '') request POST 3610 -d "ttl=${ttl}s" -d wait=1h ;;
       releasing) request DELETE $((ttl / 3)) ;;
       *) request PUT $((ttl / 3)) ;;
     esac
@@ -92,11 +86,11 @@ renew_loop() {
       jq -c '[.state, .token, .at_ms, .valid_for_ms]' "$dir/response" >"$dir/fields" || true
       read -r fields <"$dir/fields" || true
       if [[ $fields = '["standby",'* ]]; then
-        state=standby delay_ms=0
+        delay_ms=100 # the wait is over, so campaign again
       elif [[ $fields =~ ^\[\"[a-z]+\",([0-9]+),([0-9]+),([0-9]+)\]$ ]]; then
         at=$((sent_at + BASH_REMATCH[2])) # later than now only if this clock has fallen behind
         save_grant "${BASH_REMATCH[1]}" $(((at < now ? at : now) + BASH_REMATCH[3]))
-        [ "$state" != standby ] || delay_ms=0 # a new leader's first renewal confirms a transfer
+        [[ $state || $url = */v1/locks/* ]] || delay_ms=0 # a new leader's first renewal confirms a transfer
         state=holding
       else # Bash would evaluate text in arithmetic as code
         echo "invalid response: token, at_ms or valid_for_ms is not a number" >&2

@@ -156,9 +156,11 @@ func TestLockScript_StandbyIsElected_WorksAndConfirms(t *testing.T) {
 	t.Parallel()
 	term := openScriptedTerminal(t,
 		exchange{method: "POST", status: 201, body: `{"state":"standby","token":null,"at_ms":0,"valid_for_ms":600000}`},
-		exchange{method: "PUT", takes: time.Hour, status: 200, body: grantJSON(1, time.Hour, scriptedTTL)},
+		exchange{method: "POST", takes: time.Hour, status: 200, body: grantJSON(1, time.Hour, scriptedTTL)},
 		exchange{method: "PUT", after: "working", status: 410, body: "{}"},
-		exchange{method: "POST", newLease: true, status: 201, body: grantJSON(9, 0, scriptedTTL)})
+		// This grant is too short to start on, so that the script cannot exit before its renewal.
+		exchange{method: "POST", newLease: true, status: 201, body: grantJSON(9, 0, time.Second)},
+		exchange{method: "PUT", status: 200, body: grantJSON(9, 0, scriptedTTL)})
 	term.do("./lock.sh elections/a", "working, token 1", "stopped", "working, token 9", "stopped")
 }
 

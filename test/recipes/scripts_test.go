@@ -189,6 +189,7 @@ func TestLockScript_ResponseBodyMissing_Retries(t *testing.T) {
 		return true
 	})
 	term := openTerminal(t, cluster, "SIDELOCK_SERVER="+sidecar)
+	term.edit("lock.sh", "POST 3610", "POST 5")
 	term.do("./lock.sh elections/no-body 1 2>/dev/null", "working, token 1763846400000041", "stopped")
 	if n := requests.Load(); n < 2 {
 		t.Errorf("the script campaigned %d times", n)
