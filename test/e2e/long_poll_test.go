@@ -106,6 +106,51 @@ func TestLongPoll_StandbyElected_ReturnsImmediately(t *testing.T) {
 	testenv.CheckDuration(t, "the response after a failover", a.ReceivedAt.Sub(resigned.ReceivedAt), time.Second)
 }
 
+// TestLongPoll_WaitingCampaign_LeadsOrStaysStandby checks each way in which a campaign's wait ends: its time is up, its
+// client leaves, or it is elected, here after a Raft failover.
+func TestLongPoll_WaitingCampaign_LeadsOrStaysStandby(t *testing.T) {
+	parallel(t)
+	g := testcluster.Start(t, 3)
+	path := "/v1/elections/chief"
+	raftLeader := g.Leader()
+	n, other := g.NodesExcept(raftLeader)[0], g.NodesExcept(raftLeader)[1]
+	awaitStandbys := func(want int) {
+		t.Helper()
+		testcluster.Eventually(t, testenv.Timeout, fmt.Sprint(want, " standbys"), func() error {
+			if a := other.Get(path); a.Status != 200 || len(a.Body.Standbys) != want {
+				return fmt.Errorf("%s", a)
+			}
+			return nil
+		})
+	}
+	first := other.Post(path, "ttl", "5m", "wait", "1h").Want(t, 201).Body
+
+	const wait = 500 * time.Millisecond
+	brief := n.Post(path, "ttl", "5m", "wait", wait.String()).Want(t, 201)
+	if took := brief.ReceivedAt.Sub(brief.SentAt); brief.Body.State != "standby" || took < wait {
+		t.Fatalf("after %s: %s", took, brief)
+	}
+	n.Delete(path, "lease", brief.Body.Lease).Want(t, 200)
+
+	ctx, disconnect := context.WithCancel(t.Context())
+	defer disconnect()
+	n.DoAsyncContext(ctx, "POST", path, "ttl", "5m", "wait", "1h")
+	awaitStandbys(1)
+	elected := n.DoAsync("POST", path, "ttl", "5m", "wait", "1h")
+	awaitStandbys(2)
+	disconnect()
+	awaitStandbys(1)
+
+	raftLeader.Kill()
+	other.Delete(path, "lease", first.Lease).Want(t, 200)
+	a := awaitResponse(t, "the waiting campaign", elected).Want(t, 201)
+	if a.Body.State != "leading" || a.Body.Token <= first.Token || a.Body.ValidFor <= 0 {
+		t.Fatalf("after the leader had resigned: %s", a)
+	}
+	n.Head("/health/leader/chief").Want(t, 200)
+	other.Head("/health/leader/chief").Want(t, 503)
+}
+
 // longPollResult is what a client observed while long-polling a lock through one sidecar after another.
 type longPollResult struct {
 	owners []string // of the holders seen, in order
