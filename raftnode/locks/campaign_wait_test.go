@@ -151,3 +151,16 @@ func TestWaitingCampaign_ExplicitLease_IsLeftToItsClient(t *testing.T) {
 		})
 	}
 }
+
+func TestWaitingCampaign_ResignsExplicitLease_IsNotARejection(t *testing.T) {
+	withSidecar(t, func(t *testing.T, g *fakeCluster, s *Sidecar) {
+		_, standby := electElsewhere(g)
+		standby.Lease = lease.ExplicitIDPrefix + standby.Lease
+		g.applyFromOtherSidecar(&lease.CreateLease{Lease: standby.Lease, LeaseParams: standby.LeaseParams})
+		time.AfterFunc(time.Second, func() { g.applyFromOtherSidecar(releaseCmd(standby)) })
+		if out, err := s.Acquire(t.Context(), standby, time.Minute); err != nil || out.Code != lease.NotHolder {
+			t.Fatalf("got %q, %v; want %q", out.Code, err, lease.NotHolder)
+		}
+		wantRecorded(t, s, "election e took 0s")
+	})
+}
