@@ -110,10 +110,13 @@ func TestWaitingCampaign_ConnectionBreaksAtGrant_KeepsReportedDeadline(t *testin
 		standby.TTL = time.Hour
 		ctx, cancel := context.WithCancelCause(t.Context())
 		defer cancel(nil)
-		g.afterApply = func(c lease.Command, r *lease.Result, _ []lease.Event) {
-			if c.Op() == lease.OpAcquire && r.State == lease.ClaimHolding {
+		// The sidecar reads its clock after it has cached the result. An earlier cancellation could discard the result.
+		bootTime := s.cfg.BootTime
+		s.cfg.BootTime = func() time.Duration {
+			if _, leads := s.cfg.ElectionCache.lookup(standby.Name, bootTime()); leads {
 				cancel(ErrRetryableCancel)
 			}
+			return bootTime()
 		}
 		time.AfterFunc(time.Second, func() { g.applyFromOtherSidecar(releaseCmd(leader)) })
 		if _, err := s.Acquire(ctx, standby, time.Hour); !isOutcomeUnknown(err) {
