@@ -1,19 +1,13 @@
-//go:build !unix
-
 package process
 
 import (
-	"fmt"
 	"os"
-	"os/exec"
 	"syscall"
 )
 
-// This system has no process groups, so the command's descendants cannot be terminated.
+// Windows has no process groups or job control. A job object tracks the command's descendants; see job_windows.go.
 
 func KillGroup(leader *os.Process) error { return leader.Kill() }
-
-func launch(cmd *exec.Cmd, observer GroupObserver) error { return launchDirectly(cmd, observer) }
 
 func (*Child) initProcessTracking() {}
 
@@ -25,24 +19,19 @@ func (ch *Child) wait() ExitStatus {
 	return ExitStatus{Code: exitUnknown}
 }
 
-func (ch *Child) Signal(s os.Signal) { _ = ch.cmd.Process.Signal(s) }
+// Signal does nothing. The console sends Ctrl-C to all of its processes, and no other signal can be sent.
+func (*Child) Signal(os.Signal) {}
 
-// Terminate kills the command, because this system has no SIGTERM.
+// Terminate kills all processes, because this system has no SIGTERM.
 func (ch *Child) Terminate() { ch.Kill() }
 
 func (ch *Child) TerminateCommand() { ch.Kill() }
 
 func (*Child) TerminateLeftovers(bool) {}
 
-func (ch *Child) Kill() { _ = ch.cmd.Process.Kill() }
-
-func (*Child) AllExited() bool { return true }
-
 func (*Child) LacksSignalPermission() bool { return false }
 
-func (ch *Child) DescribeRemainingProcesses() string {
-	return fmt.Sprintf("process %d", ch.PGID)
-}
+func (*Child) DescribeRemainingProcesses() string { return "the command's descendants" }
 
 func NewGroupAttr() *syscall.SysProcAttr { return nil }
 
