@@ -9,6 +9,7 @@ import (
 	"syscall"
 
 	"github.com/sidelock/sidelock/internal/discover"
+	"github.com/sidelock/sidelock/internal/errno"
 )
 
 // isAssignedToMachine reports whether addr is assigned to this machine, by trying to listen on it. If listening fails for
@@ -18,7 +19,7 @@ func isAssignedToMachine(addr netip.Addr) bool {
 	if err == nil {
 		l.Close()
 	}
-	return !errors.Is(err, syscall.EADDRNOTAVAIL)
+	return !errno.Is(err, syscall.EADDRNOTAVAIL)
 }
 
 // outgoingAddr returns the address of the interface that this machine uses to reach other machines.

@@ -3,7 +3,6 @@ package doctor
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"io"
 	"net"
 	"net/http"
@@ -13,6 +12,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/api"
+	"github.com/sidelock/sidelock/internal/errno"
 	"github.com/sidelock/sidelock/internal/peer"
 	"github.com/sidelock/sidelock/server/config"
 )
@@ -50,15 +50,15 @@ func (c *checker) checkPort(ctx context.Context, flag, addr string, optional boo
 	case err == nil:
 		l.Close()
 		c.reportOK(CheckPort, subject, "available")
-	case errors.Is(err, syscall.EADDRINUSE) && c.dataDirState.InUse:
+	case errno.Is(err, syscall.EADDRINUSE) && c.dataDirState.InUse:
 		c.reportOK(CheckPort, subject, "in use, presumably by the running sidecar")
-	case errors.Is(err, syscall.EADDRINUSE) && slices.Contains(c.devPorts, portOf(addr)):
+	case errno.Is(err, syscall.EADDRINUSE) && slices.Contains(c.devPorts, portOf(addr)):
 		c.reportOK(CheckPort, subject, "in use by the running dev cluster; stop it before you start another sidecar here")
-	case errors.Is(err, syscall.EADDRINUSE):
+	case errno.Is(err, syscall.EADDRINUSE):
 		c.reportFailure(CheckPort, subject,
 			"find the process with ss -ltnp. If it is a sidecar, rerun this command with its flags. "+
 				"Otherwise stop it, or choose another address with "+flag, "in use by another process")
-	case errors.Is(err, syscall.EADDRNOTAVAIL), errors.Is(err, syscall.EAFNOSUPPORT):
+	case errno.Is(err, syscall.EADDRNOTAVAIL), errno.Is(err, syscall.EAFNOSUPPORT):
 		if !optional {
 			c.reportFailure(CheckPort, subject, "use a local address, or 0.0.0.0 for all interfaces",
 				"address is not assigned to this machine")

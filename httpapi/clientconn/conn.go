@@ -17,6 +17,7 @@ import (
 
 	"github.com/sidelock/sidelock/api/socketid"
 	"github.com/sidelock/sidelock/internal/budget"
+	"github.com/sidelock/sidelock/internal/errno"
 )
 
 const (
@@ -310,5 +311,5 @@ func ClosedByPeer(ctx context.Context, countReset bool) bool {
 		return false
 	}
 	err := *connFromContext(ctx).firstErr.Load()
-	return errors.Is(err, io.EOF) || countReset && (errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE))
+	return errors.Is(err, io.EOF) || countReset && (errno.Is(err, syscall.ECONNRESET) || errno.Is(err, syscall.EPIPE))
 }

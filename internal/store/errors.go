@@ -8,6 +8,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/sidelock/sidelock/internal/errno"
 	"github.com/sidelock/sidelock/internal/peer"
 )
 
@@ -117,8 +118,8 @@ func withSuggestedFix(dir string, err error) error {
 // contains no data yet. SuggestFix suggests choosing another directory only in that case, so that the operator never
 // abandons existing data.
 func SuggestFix(err error, isNew bool) string {
-	isErrno := func(errno syscall.Errno) bool { // bbolt does not wrap errors, so also compare the text
-		return errors.Is(err, errno) || strings.Contains(err.Error(), errno.Error())
+	isErrno := func(number syscall.Errno) bool { // bbolt does not wrap errors, so also compare the text
+		return errno.Is(err, number) || strings.Contains(err.Error(), number.Error())
 	}
 	unusable := errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.ENOTDIR)
 	switch {

@@ -12,10 +12,10 @@ import (
 // ICMP, path MTU discovery fails and all larger packets are lost.
 const maxSegmentSize = 1200
 
-// limitTCPSegmentSize sets the maximum segment size of a connection that is about to be dialed. The other end learns
+// controlDial sets the maximum segment size of a connection that is about to be dialed. The other end learns
 // the limit in the TCP handshake, so it applies in both directions. Loopback is exempt because it does not drop large
 // packets, and small ones cost CPU time.
-func limitTCPSegmentSize(_, addr string, c syscall.RawConn) error {
+func controlDial(_, addr string, c syscall.RawConn) error {
 	if to, err := netip.ParseAddrPort(addr); err == nil && to.Addr().IsLoopback() {
 		return nil
 	}

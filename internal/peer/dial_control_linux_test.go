@@ -13,7 +13,7 @@ func TestDial_LargeMTU_LimitsSegmentsBothWays(t *testing.T) {
 	}
 	defer l.Close()
 	d := net.Dialer{Control: func(network, _ string, c syscall.RawConn) error {
-		return limitTCPSegmentSize(network, "192.0.2.1:5626", c) // loopback itself has no limit
+		return controlDial(network, "192.0.2.1:5626", c) // loopback itself has no limit
 	}}
 	dialed, err := d.DialContext(t.Context(), "tcp", l.Addr().String())
 	if err != nil {

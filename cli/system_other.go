@@ -1,0 +1,5 @@
+//go:build !linux
+
+package cli
+
+const nodeIsDevelopmentOnly = true // see ADR 33
