@@ -48,16 +48,6 @@ func serveUnix(t *testing.T, path string) {
 	}
 }
 
-func mustNew(t *testing.T, base string, options ...Option) *Client {
-	t.Helper()
-	c, err := New(base, options...)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = c.Close() })
-	return c
-}
-
 func TestSocketHeader_TCP_SentOnlyWithOwnTransport(t *testing.T) {
 	described := make(chan string, 2)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -1,0 +1,5 @@
+package testcluster
+
+import "syscall"
+
+func sysProcAttr() *syscall.SysProcAttr { return nil }
