@@ -70,12 +70,13 @@ race: ## run the concurrent packages under the race detector
 	$(RACE_TEST) -tags=e2e,nomsgpack $(RACE_E2E_PACKAGES)
 	$(RACE_TEST) -tags=e2e,nomsgpack -run '$(RACE_E2E_TESTS)' ./raftnode ./internal/store/wal
 
-lint: ## check formatting and go.mod files, and run actionlint and golangci-lint
+lint: ## check formatting and go.mod files, run the linters, and vet for macOS and Windows
 	@files=$$(gofmt -l .) && test -z "$$files" || { echo "run gofmt on: $$files"; exit 1; }
 	for module in . $(TEST_MODULES) test/kubernetes/lease test/openapi/testdata tools/mod tools/mod/*/; do go -C $$module mod tidy -diff || exit; done
 	go tool -modfile=tools/mod/actionlint/go.mod actionlint -shellcheck= -pyflakes=
 	lint=$(LINT) && for module in . $(TEST_MODULES); do (cd $$module && "$$lint" run) || exit; done
 	lint=$(LINT) && for os in darwin windows; do \
+		GOOS=$$os go vet ./... && \
 		GOOS=$$os "$$lint" run --enable-only depguard --tests=false --build-tags nextrelease || exit; done
 
 reproduce: ## check that two builds of the checked-out commit are identical

@@ -95,7 +95,7 @@ func (cl *cluster) failLeader(ctx context.Context, o options, trial int) (time.D
 	}
 	sig := syscall.SIGKILL
 	if o.fault == faultFreeze {
-		sig = syscall.SIGSTOP
+		sig = sigFreeze
 	}
 	process := cl.nodes[leader].Process
 	start := time.Now()
@@ -105,7 +105,7 @@ func (cl *cluster) failLeader(ctx context.Context, o options, trial int) (time.D
 	err = acquireFreeLock(ctx, survivor)
 	gap := time.Since(start)
 	if o.fault == faultFreeze {
-		return gap, errors.Join(err, process.Signal(syscall.SIGCONT))
+		return gap, errors.Join(err, process.Signal(sigResume))
 	}
 	_ = cl.nodes[leader].Wait() // reports the signal
 	return gap, errors.Join(err, cl.startNode(leader))
