@@ -45,3 +45,31 @@ jobs:
           go-version: stable
           check-latest: true
       - run: go test ./...
+
+  # Outside Linux, a node is for development only, so these jobs require only the quick start.
+  quick-start:
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [macos-15, windows-2025]
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 40
+    defaults:
+      run:
+        shell: bash
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.26"
+          check-latest: true
+      # The runner stops the cluster at the end of the job.
+      - name: Run the quick start
+        run: |
+          go run . dev >"$RUNNER_TEMP/dev.log" 2>&1 &
+          bash .ci/quick-start || { cat "$RUNNER_TEMP/dev.log"; exit 1; }
+      - run: go test ./...
+        continue-on-error: true
+        timeout-minutes: 25
