@@ -39,7 +39,13 @@ func invalidateTestCacheOnSourceChange() {
 func Main(m *testing.M) int { return BuildAndRun(m.Run) }
 
 // BuildAndRun builds the program and then calls run. Use it instead of Main if the tests need additional setup.
+//
+// If TEST_BINARY is set, it names a program that is already built, so that the tests can run without the go command.
 func BuildAndRun(run func() int) int {
+	go processStarterLoop()
+	if binaryPath = os.Getenv("TEST_BINARY"); binaryPath != "" {
+		return run()
+	}
 	dir, err := os.MkdirTemp("", "sidelock-e2e-")
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -59,7 +65,6 @@ func BuildAndRun(run func() int) int {
 		return 1
 	}
 	sourceDirs = strings.Split(strings.TrimSpace(dirs), "\n")
-	go processStarterLoop()
 	return run()
 }
 
@@ -79,6 +84,9 @@ func Build(t testing.TB, version, tags string) string {
 // not use the race detector, which slows the processes down enough to change their timing.
 func build(dir, target, tags string) (string, error) {
 	path := filepath.Join(dir, "sidelock")
+	if runtime.GOOS == "windows" {
+		path += ".exe" // os/exec starts no file without an extension
+	}
 	self, err := os.Executable()
 	if err != nil {
 		return "", err
