@@ -146,6 +146,31 @@ func TestProblem_LeaseEnded_ReportsReasonAndTime(t *testing.T) {
 	}
 }
 
+func TestProblem_WaitersLeaseExpired_IsRetryableOnlyIfUnnamed(t *testing.T) {
+	for _, c := range []struct {
+		reason lease.EndReason
+		body   string
+		want   int
+	}{
+		{lease.ReasonExpired, "wait=1m", 503},
+		{lease.ReasonExpired, "wait=1m&lease=" + clientLeaseID, 410},
+		{lease.ReasonForceReleased, "wait=1m", 410},
+	} {
+		node := newFakeNode()
+		node.do = func(context.Context, lease.Command) (locks.TimedResult, error) {
+			ended := lease.Result{Code: lease.LeaseEnded, Termination: lease.Termination{EndReason: c.reason}}
+			return locks.TimedResult{Result: ended}, nil
+		}
+		h := httpapi.New(httpapi.Config{Node: node}).Handler()
+		for _, path := range []string{"/v1/locks/a", "/v1/locks?names=a&names=b", "/v1/elections/a"} {
+			resp := doRequest(t, h, formRequest("POST", path, c.body))
+			if d := decodeProblem(t, resp); resp.StatusCode != c.want || d.Retryable != (c.want == 503) {
+				t.Errorf("%s with %s, %s: got %d %+v, want %d", path, c.body, c.reason, resp.StatusCode, d, c.want)
+			}
+		}
+	}
+}
+
 func TestProblem_LeaseNotFound_SaysToAcquireAgain(t *testing.T) {
 	node := newFakeNode()
 	node.do = func(context.Context, lease.Command) (locks.TimedResult, error) {
