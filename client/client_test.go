@@ -224,6 +224,8 @@ func TestLock_PeerPort_ErrorHasHint(t *testing.T) {
 	defer l.Close()
 	go func() {
 		for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
+			defer conn.Close()
+			_, _ = conn.Read(make([]byte, 4))
 			_, _ = io.WriteString(conn, "sidelock hello\n")
 		}
 	}()
