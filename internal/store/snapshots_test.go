@@ -93,7 +93,11 @@ func TestSnapshots_ConcurrentSinks_NewestWins(t *testing.T) {
 	if _, err := io.WriteString(left, "c"); err != nil {
 		t.Fatal(err)
 	}
-	mustClose(t, d) // left is never finished
+	// left is never finished. Close its file, as the exit of the process would: Windows cannot remove an open file.
+	if err := left.(*snapshotSink).file.Close(); err != nil {
+		t.Fatal(err)
+	}
+	mustClose(t, d)
 	d, _ = mustOpen(t, path)
 	mustSnapshotStore(t, d)
 	names, err := os.ReadDir(filepath.Join(path, snapshotsDir))
