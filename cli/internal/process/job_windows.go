@@ -3,6 +3,7 @@ package process
 import (
 	"fmt"
 	"os/exec"
+	"path/filepath"
 	"syscall"
 	"unsafe"
 
@@ -21,6 +22,8 @@ func launch(cmd *exec.Cmd, observer GroupObserver) (err error) {
 	if err := replaceJob(); err != nil {
 		return fmt.Errorf("create a job object: %w", err)
 	}
+	// Windows passes the command line of a batch file to cmd.exe, which takes a slash for the start of an option.
+	cmd.Args = append([]string{filepath.FromSlash(cmd.Args[0])}, cmd.Args[1:]...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{CreationFlags: windows.CREATE_SUSPENDED}
 	if err := launchDirectly(cmd, observer); err != nil {
 		return err
