@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"time"
 
@@ -61,7 +62,7 @@ func (c *checker) checkDataDir(context.Context) {
 		c.reportOK(CheckDataDir, "", "%s belongs to node %s, cluster %q", dir, inspection.NodeID, inspection.Membership.ClusterID)
 		c.reportWarning(CheckDataDir, "start the sidecar", "no sidecar is running on %s", dir)
 	}
-	if info, err := os.Stat(dir); err == nil && info.Mode()&0o077 != 0 {
+	if info, err := os.Stat(dir); err == nil && info.Mode()&0o077 != 0 && runtime.GOOS != "windows" { // it has no modes
 		c.reportWarning(CheckDataDir, "chmod 700 "+dir, "%s is accessible to other users (mode %v)", dir, info.Mode().Perm())
 	}
 }
@@ -109,8 +110,11 @@ func measureFsync(dir string) (time.Duration, error) {
 	if err != nil {
 		return 0, err
 	}
+	if os.Remove(f.Name()) != nil { // Windows cannot remove an open file
+		defer os.Remove(f.Name())
+	}
 	defer f.Close()
-	if err := errors.Join(os.Remove(f.Name()), store.CheckMmapSupport(f)); err != nil {
+	if err := store.CheckMmapSupport(f); err != nil {
 		return 0, err
 	}
 	var latencies []time.Duration

@@ -1,12 +1,14 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"io"
 	"net"
 	"net/http"
 	"net/netip"
+	"runtime"
 	"slices"
 	"syscall"
 	"time"
@@ -55,8 +57,10 @@ func (c *checker) checkPort(ctx context.Context, flag, addr string, optional boo
 	case errno.Is(err, syscall.EADDRINUSE) && slices.Contains(c.devPorts, portOf(addr)):
 		c.reportOK(CheckPort, subject, "in use by the running dev cluster; stop it before you start another sidecar here")
 	case errno.Is(err, syscall.EADDRINUSE):
+		commands := map[string]string{"darwin": "lsof -nP -iTCP -sTCP:LISTEN", "windows": "netstat -ano"}
 		c.reportFailure(CheckPort, subject,
-			"find the process with ss -ltnp. If it is a sidecar, rerun this command with its flags. "+
+			"find the process with "+cmp.Or(commands[runtime.GOOS], "ss -ltnp")+
+				". If it is a sidecar, rerun this command with its flags. "+
 				"Otherwise stop it, or choose another address with "+flag, "in use by another process")
 	case errno.Is(err, syscall.EADDRNOTAVAIL), errno.Is(err, syscall.EAFNOSUPPORT):
 		if !optional {
