@@ -5,6 +5,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -118,10 +119,17 @@ func TestPorts_InUse_Fail(t *testing.T) {
 		t.Cleanup(func() { l.Close() })
 		return l.Addr().String()
 	}
+	command := "ss -ltnp"
+	switch runtime.GOOS {
+	case "darwin":
+		command = "lsof"
+	case "windows":
+		command = "netstat"
+	}
 	cfg.APIAddr, cfg.OpsAddr, cfg.PeerAddr = []string{taken()}, taken(), taken()
 	got := runChecks(t, cfg)
 	for _, flag := range []string{"--api-addr " + cfg.APIAddr[0], "--ops-addr", "--peer-addr"} {
-		got.want(t, SeverityFail, CheckPort, flag, "in use by another process", "ss -ltnp")
+		got.want(t, SeverityFail, CheckPort, flag, "in use by another process", command)
 	}
 	cfg.APIAddr = []string{"192.0.2.1:5625"} // a documentation address, assigned to no machine
 	runChecks(t, cfg).want(t, SeverityFail, CheckPort, "192.0.2.1:5625", "is not assigned to this machine")
