@@ -297,9 +297,9 @@ func TestServerList_APIKeyInPlainText_WarnsOnceForEachRemoteEntry(t *testing.T) 
 	}
 }
 
-func TestAdminSocket_CommaInDataDir_IsNotList(t *testing.T) {
+func TestAdminSocket_URLSyntaxInDataDir_IsEscaped(t *testing.T) {
 	t.Parallel()
-	dir, err := os.MkdirTemp("", "a,b") // t.TempDir can be too long for a socket
+	dir, err := os.MkdirTemp("", "a,b#%") // t.TempDir can be too long for a socket
 	if err != nil {
 		t.Fatal(err)
 	}
