@@ -3,7 +3,6 @@ package cli
 import (
 	"context"
 	"errors"
-	"iter"
 	"net"
 	"net/netip"
 	"syscall"
@@ -22,17 +21,49 @@ func isAssignedToMachine(addr netip.Addr) bool {
 	return !errno.Is(err, syscall.EADDRNOTAVAIL)
 }
 
-// outgoingAddr returns the address of the interface that this machine uses to reach other machines.
-func outgoingAddr(join []string) (netip.Addr, error) { return localAddrToward(join, nil) }
+// outgoingAddr is [localAddrToward] with the system resolver.
+func outgoingAddr(ctx context.Context, join []string) (_ netip.Addr, unresolved []string, _ error) {
+	return localAddrToward(ctx, join, nil)
+}
 
 // localAddrToward returns the source address that this machine would use to reach the first remote peer in
-// --join. The destination matters because a machine may be attached to several networks. If no peer is remote and
-// routable, the destination is an address reserved for documentation (RFC 5737, RFC 3849), which selects the
-// default route.
+// --join. The destination matters because a machine may be attached to several networks.
 //
-// The function connects a UDP socket, which consults the routing table but sends no packets.
-func localAddrToward(join []string, r discover.Resolver) (netip.Addr, error) {
-	for target := range routeLookupTargets(join, r) {
+// If no peer is remote and routable, it returns the address of the default route instead, along with the entries that
+// did not resolve before ctx was done.
+func localAddrToward(ctx context.Context, join []string, r discover.Resolver) (
+	_ netip.Addr, unresolved []string, _ error) {
+	for _, item := range join {
+		peers := resolveJoinEntry(ctx, item, r)
+		if addr, ok := sourceAddr(peers...); ok {
+			return addr, nil, nil
+		}
+		if len(peers) == 0 {
+			unresolved = append(unresolved, item)
+		}
+	}
+	if addr, ok := sourceAddr("192.0.2.1:9", "[2001:db8::1]:9"); ok { // reserved for documentation (RFC 5737, RFC 3849)
+		return addr, unresolved, nil
+	}
+	return netip.Addr{}, unresolved, errors.New("no network route to other machines")
+}
+
+func resolveJoinEntry(ctx context.Context, item string, r discover.Resolver) (addrs []string) {
+	finder, err := discover.Parse([]string{"dns:" + item}) // try it as host:port first
+	if err != nil {
+		finder, err = discover.Parse([]string{item})
+	}
+	if err == nil {
+		finder.Resolver = r
+		addrs, _ = finder.Find(ctx) // the node reports these errors once it runs
+	}
+	return addrs
+}
+
+// sourceAddr returns the source address for the first target that is remote and routable. It connects a UDP socket,
+// which consults the routing table but sends no packets.
+func sourceAddr(targets ...string) (netip.Addr, bool) {
+	for _, target := range targets {
 		conn, err := net.Dial("udp", target)
 		if err != nil {
 			continue
@@ -40,35 +71,8 @@ func localAddrToward(join []string, r discover.Resolver) (netip.Addr, error) {
 		local, ok := conn.LocalAddr().(*net.UDPAddr)
 		conn.Close()
 		if ok && !local.IP.IsUnspecified() && !local.IP.IsLoopback() {
-			return local.AddrPort().Addr().Unmap(), nil
+			return local.AddrPort().Addr().Unmap(), true
 		}
 	}
-	return netip.Addr{}, errors.New("no network route to other machines")
-}
-
-// routeLookupTargets yields the destinations that localAddrToward tries: first the addresses that the --join entries
-// resolve to, and then two addresses reserved for documentation. Entries are resolved lazily. An entry is skipped if
-// discover.LookupTimeout expires before it is resolved. If r is nil, the system resolver is used.
-func routeLookupTargets(join []string, r discover.Resolver) iter.Seq[string] {
-	return func(yield func(string) bool) {
-		ctx, cancel := context.WithTimeout(context.Background(), discover.LookupTimeout)
-		defer cancel()
-		for _, item := range join {
-			finder, err := discover.Parse([]string{"dns:" + item}) // try it as host:port first
-			if err != nil {
-				finder, err = discover.Parse([]string{item})
-			}
-			if err != nil {
-				continue
-			}
-			finder.Resolver = r
-			found, _ := finder.Find(ctx)
-			for _, address := range found {
-				if !yield(address) {
-					return
-				}
-			}
-		}
-		_ = yield("192.0.2.1:9") && yield("[2001:db8::1]:9")
-	}
+	return netip.Addr{}, false
 }

@@ -105,9 +105,11 @@ const testRetryTimeout = 100 * time.Millisecond
 // use [simulate].
 func newFakeHost() hostEnv {
 	return hostEnv{
-		hostname:        func() (string, error) { return "box", nil },
-		isLocalAddr:     func(netip.Addr) bool { return true },
-		outgoingAddr:    func([]string) (netip.Addr, error) { return netip.MustParseAddr("10.1.2.3"), nil },
+		hostname:    func() (string, error) { return "box", nil },
+		isLocalAddr: func(netip.Addr) bool { return true },
+		outgoingAddr: func(context.Context, []string) (netip.Addr, []string, error) {
+			return netip.MustParseAddr("10.1.2.3"), nil, nil
+		},
 		isTerminal:      func(io.Writer) bool { return false },
 		timeZone:        time.UTC,
 		clientOptions:   []client.Option{client.WithRetryTimeout(testRetryTimeout)},
