@@ -25,6 +25,7 @@ var findingTopics = []string{
 	"Proxies and load balancers",
 	"Go runtime and libraries",
 	"Kubernetes tooling",
+	"Container orchestration",
 	"Monitoring",
 }
 
