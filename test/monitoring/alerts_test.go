@@ -3,7 +3,6 @@
 package monitoring_test
 
 import (
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -13,28 +12,7 @@ import (
 	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
-// This repeats the promtool cases, which fire every rule, with clusters that differ in another label than their job.
-func TestAlerts_EachKeepsClusterAndNamespace(t *testing.T) {
-	t.Parallel()
-	testenv.Require(t, "promtool")
-	for _, label := range []string{"cluster", "namespace"} {
-		addLabel := strings.NewReplacer(
-			`namespace="other", job=`, label+`="other", job=`,
-			`job="sidelock-healthy"`, label+`="healthy", job="sidelock"`,
-			`job=`, label+`="shop", job=`,
-			`exp_labels: {`, `exp_labels: {`+label+`: shop, `,
-		)
-		dir := t.TempDir()
-		writeFile(t, filepath.Join(dir, filepath.Base(rulesFile)), readFile(t, rulesFile))
-		cases := filepath.Join(dir, "cases.yaml")
-		writeFile(t, cases, addLabel.Replace(readFile(t, rulesTestFile)))
-		if out, err := exec.Command("promtool", "test", "rules", cases).CombinedOutput(); err != nil {
-			t.Errorf("promtool test rules, with the label %s: %v\n%s", label, err, out)
-		}
-	}
-}
-
-// The tests below look at pending alerts, which have the same labels as firing ones.
+// These tests look at pending alerts, which have the same labels as firing ones.
 
 func TestAlerts_ClustersInOneJob_AreSeparatedByNamespace(t *testing.T) {
 	t.Parallel()

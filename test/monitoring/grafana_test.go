@@ -37,7 +37,7 @@ func TestDashboardAndAlerts_UseExistingSeries(t *testing.T) {
 	forceElection(t, cluster)
 
 	queries = append(queries,
-		`max(increase(sidelock_raft_term[1h])) > 0`,
+		`max(changes(sidelock_raft_term[1h])) > 0`,
 		`count(sidelock_role{role="voter"} == 1) == 3`,
 		`sum(increase(sidelock_grants_ended_total{reason="expired"}[1m])) > 0`,
 		`sum(increase(sidelock_grants_ended_total{reason="released"}[1m])) > 0`,
@@ -87,7 +87,7 @@ func readDashboard(t *testing.T) dashboard {
 // expandVariables substitutes Grafana's variables in a query.
 func (d dashboard) expandVariables(query string) string {
 	return strings.NewReplacer("$cluster", ".*", "$job", "sidelock", "$instance", ".*", "$__rate_interval", "1m",
-		"$__range", strings.TrimPrefix(d.Time.From, "now-")).Replace(query)
+		"$__interval", "1s", "$__range", strings.TrimPrefix(d.Time.From, "now-")).Replace(query)
 }
 
 // dashboardQueries returns the queries of all panels, with Grafana's variables substituted.

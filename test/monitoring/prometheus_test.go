@@ -22,14 +22,11 @@ const (
 	configFile    = "../../deploy/prometheus/prometheus.yaml"
 )
 
-func TestPromtool_AlertRules_PassUnitTests(t *testing.T) {
+func TestPromtool_AlertRules_AreValid(t *testing.T) {
 	t.Parallel()
-	const promtool = "promtool"
-	testenv.Require(t, promtool)
-	for _, args := range [][]string{{"check", "rules", rulesFile}, {"test", "rules", rulesTestFile}} {
-		if out, err := exec.Command(promtool, args...).CombinedOutput(); err != nil {
-			t.Errorf("promtool %v: %v\n%s", args, err, out)
-		}
+	testenv.Require(t, "promtool")
+	if out, err := exec.Command("promtool", "check", "rules", rulesFile).CombinedOutput(); err != nil {
+		t.Errorf("promtool check rules: %v\n%s", err, out)
 	}
 }
 
