@@ -7,6 +7,6 @@
 // A table of scenarios puts real nodes into a state, such as a quorum loss, and checks both what `sidelock status` reports
 // and exactly which alerts promtool derives from their scrapes.
 //
-// Both programs are in Debian's prometheus package. The tests are skipped if they
-// are not on the PATH.
+// Both programs are in Debian's prometheus package. The tests are skipped if they are not on the PATH. The part "rules"
+// of .ci/long repeats the tests named TestRules_… on Prometheus 3 and VictoriaMetrics.
 package monitoring
