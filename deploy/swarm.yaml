@@ -1,7 +1,7 @@
 # Three voters in Docker Swarm, one on each machine with the label sidelock=voter. Applications join the network
 # "sidelock" and call http://sidelock:5625 with an API key. See docs/operations/containers.md for the secrets.
 #
-#     docker stack deploy -c swarm.yaml locks
+#     docker stack deploy --with-registry-auth -c swarm.yaml locks
 
 version: "3.8"
 
