@@ -33,8 +33,16 @@ func outgoingAddr(ctx context.Context, join []string) (_ netip.Addr, unresolved 
 // did not resolve before ctx was done.
 func localAddrToward(ctx context.Context, join []string, r discover.Resolver) (
 	_ netip.Addr, unresolved []string, _ error) {
-	for _, item := range join {
-		peers := resolveJoinEntry(ctx, item, r)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	// The lookups run concurrently, so that one that hangs does not use up the time of the others.
+	results := make([]chan []string, len(join))
+	for i, item := range join {
+		results[i] = make(chan []string, 1)
+		go func() { results[i] <- resolveJoinEntry(ctx, item, r) }()
+	}
+	for i, item := range join {
+		peers := <-results[i]
 		if addr, ok := sourceAddr(peers...); ok {
 			return addr, nil, nil
 		}
