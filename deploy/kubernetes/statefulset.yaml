@@ -8,7 +8,7 @@ spec:
   replicas: 3
   serviceName: web-sidelock
   podManagementPolicy: Parallel # the first pod cannot become ready until the others are running
-  minReadySeconds: 10
+  # Do not set minReadySeconds. An update would stop all pods together if they have been ready for less than that.
   updateStrategy: {rollingUpdate: {maxUnavailable: 1}}
   selector:
     matchLabels: {app: web}
@@ -48,7 +48,8 @@ spec:
         - {name: GOMEMLIMIT, value: 358MiB}
         ports: [{name: sidelock-ops, containerPort: 5627}]
         startupProbe: {httpGet: {path: /readyz, port: 5627}, periodSeconds: 1, failureThreshold: 3600}
-        readinessProbe: {httpGet: {path: "/readyz?stable=1", port: 5627}, periodSeconds: 5}
+        readinessProbe: {httpGet: {path: "/readyz?stable=1", port: 5627}, periodSeconds: 5,
+          initialDelaySeconds: 10} # pauses a rollout, so that the cluster can stabilize
         livenessProbe: {httpGet: {path: /livez, port: 5627}, timeoutSeconds: 5, failureThreshold: 6,
           terminationGracePeriodSeconds: 5}
         resources: {requests: {cpu: 100m, memory: 64Mi}, limits: {memory: 512Mi}}

@@ -581,6 +581,14 @@ func TestInject_ProxyRole_AllowsOneReplicaThatNeverVotes(t *testing.T) {
 	}
 }
 
+func TestInject_StatefulSet_AllowsWhatTheErrorAboutMinReadySecondsAdvises(t *testing.T) {
+	m := exampleWithSpec(t, "StatefulSet", "podManagementPolicy: Parallel\n  minReadySeconds: 0").
+		render("sidelock: {readinessProbe: {initialDelaySeconds: 45}}")
+	checkJSON(t, "[45]", m.workloads()[0].sidecar().ReadinessProbe.InitialDelaySeconds)
+	m = exampleWithSpec(t, "StatefulSet", "minReadySeconds: 45").render(dedicatedValues)
+	checkJSON(t, "[0,45]", m.statefulSets[0].Spec.MinReadySeconds, m.statefulSets[1].Spec.MinReadySeconds)
+}
+
 func TestInject_ExistingState_IsAllowedWithVolumesOrOtherNodes(t *testing.T) {
 	const existing = "sidelock: {cluster: {state: existing}, "
 	exampleWithSpec(t, "StatefulSet", "podManagementPolicy: Parallel").render(existing + "}")
@@ -624,6 +632,7 @@ func TestInject_UnsafeWorkload_Fails(t *testing.T) {
 		{exampleWithSpec(t, "StatefulSet", ""), "", "podManagementPolicy: Parallel"},
 		{exampleWithSpec(t, "StatefulSet", parallel+"updateStrategy: {rollingUpdate: {maxUnavailable: 2}}"),
 			"", "maxUnavailable: 1"},
+		{exampleWithSpec(t, "StatefulSet", parallel+"minReadySeconds: 1"), "", "replace minReadySeconds"},
 		{exampleWithSpec(t, "StatefulSet", parallel+"persistentVolumeClaimRetentionPolicy: {whenScaled: Delete}"),
 			"", "retain"},
 	} {

@@ -164,6 +164,8 @@ var mutations = []mutation{
 	{"first-start", "statefulset", statefulSetFile, "Policy: Parallel", "Policy: OrderedReady"},
 	{"rollout", "voters", votersFile, "replicas: 3", "replicas: 3\n  persistentVolumeClaimRetentionPolicy: {whenScaled: Delete}"},
 	{"rollout", "statefulset", statefulSetFile, "maxUnavailable: 1", "maxUnavailable: 2"},
+	{"rollout", "voters", votersFile, "replicas: 3", "replicas: 3\n  minReadySeconds: 10"},
+	{"rollout", "voters", votersFile, "initialDelaySeconds: 10", "initialDelaySeconds: 5"},
 	{"rollout", "deployment", sidecarFile, "initialDelaySeconds: 10", "initialDelaySeconds: 5"},
 	{"rollout", "deployment", applicationFile, "replicas: 3", "replicas: 3\n  strategy: {type: Recreate}"},
 	{"proxy", "cronjob", cronJobFile, "value: proxy", "value: auto"},

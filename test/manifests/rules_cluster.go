@@ -305,8 +305,11 @@ func checkRollout(m *manifest, _ serverFacts, errorf reportFunc) {
 			continue
 		}
 		u := s.Spec.UpdateStrategy.RollingUpdate
-		if s.Spec.MinReadySeconds < minReadySeconds || u == nil || u.MaxUnavailable == nil || u.MaxUnavailable.IntValue() != 1 {
-			errorf("%s: a rolling update needs maxUnavailable 1 and a long enough minReadySeconds", s.Name)
+		if u == nil || u.MaxUnavailable == nil || u.MaxUnavailable.IntValue() != 1 {
+			errorf("%s: a rolling update needs maxUnavailable 1", s.Name)
+		}
+		if s.Spec.MinReadySeconds != 0 {
+			errorf("%s: with minReadySeconds, Kubernetes 1.37 can stop several ready pods together", s.Name)
 		}
 		if p := s.Spec.PersistentVolumeClaimRetentionPolicy; p != nil && (p.WhenScaled == "Delete" ||
 			p.WhenDeleted == "Delete") {
@@ -314,20 +317,21 @@ func checkRollout(m *manifest, _ serverFacts, errorf reportFunc) {
 		}
 	}
 	for _, d := range m.deployments {
-		w := workload{podTemplate: d.Spec.Template}
-		pause := d.Spec.MinReadySeconds
-		if probe := w.sidecar().ReadinessProbe; probe != nil {
-			pause = max(pause, probe.InitialDelaySeconds)
+		if (workload{podTemplate: d.Spec.Template}).canBeMember() && d.Spec.Strategy.Type == "Recreate" {
+			errorf("%s: want a rolling update", d.Name)
 		}
-		if w.canBeMember() && (pause < minReadySeconds || d.Spec.Strategy.Type == "Recreate") {
-			errorf("%s: want a rolling update with a long enough minReadySeconds or readiness delay", d.Name)
+	}
+	for _, w := range m.workloads() {
+		probe := w.sidecar().ReadinessProbe
+		if w.canBeMember() && (probe == nil || probe.InitialDelaySeconds < rolloutPauseSeconds) {
+			errorf("%s: want a readiness probe with a delay of at least %d s", w.name, rolloutPauseSeconds)
 		}
 	}
 }
 
-// minReadySeconds is how long a rolling update must pause after each pod, so that the cluster can reassign its roles.
-// Replacing a voter takes 5 seconds, and the rest is a margin.
-const minReadySeconds = 10
+// rolloutPauseSeconds is how long a rolling update must pause after each pod, so that the cluster can reassign its
+// roles. Replacing a voter takes 5 seconds, and the rest is a margin.
+const rolloutPauseSeconds = 10
 
 // checkJobIsProxy checks that the sidecar of a job is a proxy, so that it never votes.
 func checkJobIsProxy(m *manifest, _ serverFacts, errorf reportFunc) {

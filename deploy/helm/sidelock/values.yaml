@@ -109,7 +109,8 @@ startupProbe:
   httpGet: {path: /readyz, port: ops}
   periodSeconds: 1
   failureThreshold: 3600
-# During a rolling update, this probe also waits for the voter that the update has stopped. Proxies do not have it.
+# Only this probe pauses a rolling update: it waits for the voter that the update has stopped, and the chart raises its
+# initialDelaySeconds to at least 10. Proxies do not have it.
 readinessProbe:
   enabled: true
   httpGet: {path: "/readyz?stable=1", port: ops}

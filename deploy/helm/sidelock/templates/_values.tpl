@@ -57,8 +57,8 @@ other replaces the default httpGet. A proxy has no readiness probe, because its 
     {{- if and $.failOpen (hasPrefix "/readyz" $path) (not (contains "fail_open" $path)) }}
       {{- $_ := set $probe.httpGet "path" (print $path (contains "?" $path | ternary "&" "?") "fail_open=1") }}
     {{- end }}
-    {{- /* The delay pauses a rollout until the new sidecar can replace a voter. */}}
-    {{- if and $.ephemeral (eq $name "readinessProbe") }}
+    {{- /* The delay pauses a rollout after each pod, so that the cluster can stabilize. */}}
+    {{- if eq $name "readinessProbe" }}
       {{- $_ := set $probe "initialDelaySeconds" (max 10 ($probe.initialDelaySeconds | default 0)) }}
     {{- end }}
     {{- dict $name $probe | toYaml | nindent 0 }}

@@ -14,8 +14,6 @@ spec:
   serviceName: {{ include "sidelock.peerServiceName" . }}
   # The first pod cannot become ready until the others are running.
   podManagementPolicy: Parallel
-  # A rolling update waits after each pod, so that the cluster can stabilize.
-  minReadySeconds: 10
   updateStrategy:
     type: RollingUpdate
     rollingUpdate:
