@@ -4,7 +4,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -291,6 +293,57 @@ func TestChart_ChangedTopology_Fails(t *testing.T) {
 		checkError(t, err, "keep the previous values of dedicatedVoters")
 		if strings.Contains(fmt.Sprint(err), "uninstall") {
 			t.Errorf("the error advises uninstalling, which would delete the application: %v", err)
+		}
+	})
+}
+
+func TestChart_ChangedMode_Fails(t *testing.T) {
+	forEachInstallation(t, []layout{centralSubchart}, func(t *testing.T, in installation) {
+		installed := map[string]corev1.Service{}
+		for _, mode := range []string{"central", "sidecar"} {
+			services := in.render(in.configure("mode: " + mode)).services
+			installed[mode] = services[slices.IndexFunc(services, func(s corev1.Service) bool {
+				return s.Name == "web-sidelock-peers"
+			})]
+		}
+		in.edit("charts/sidelock/templates/checks.yaml", `with lookup "v1" "Service"`, "with coalesce .Values.global.live")
+		for from, to := range map[string]string{"central": "sidecar", "sidecar": "central"} {
+			live, err := json.Marshal(installed[from])
+			if err != nil {
+				t.Fatal(err)
+			}
+			values := fmt.Sprintf("global: {live: %s}", live)
+			in.render(values, "--set=sidelock.mode="+from)
+			_, err = in.preview(values, "--set=sidelock.mode="+to)
+			checkError(t, err, "keep the previous values of dedicatedVoters and mode")
+		}
+	})
+}
+
+// Helm renders every archive in charts/, even if Chart.yaml does not list it.
+func TestChart_RemovedAsInREADME_LeavesOnlyApplication(t *testing.T) {
+	_, section, _ := strings.Cut(readFile(t, helmDir+"/sidelock/README.md"), "\n## Uninstall\n")
+	command := strings.Trim(regexp.MustCompile("`rm .*?`").FindString(section), "`")
+	forEachInstallation(t, []layout{dedicatedSubchart}, func(t *testing.T, in installation) {
+		run := func(script string) {
+			t.Helper()
+			cmd := exec.Command("sh", "-ec", script)
+			cmd.Dir = in.dir
+			if out, err := cmd.CombinedOutput(); err != nil {
+				t.Fatalf("%s: %v: %s", script, err, out)
+			}
+		}
+		run("cd charts; tar czf sidelock-1.0.0.tgz sidelock; rm -r sidelock")
+		for file, section := range map[string]string{"Chart.yaml": "\ndependencies:", "values.yaml": "\nsidelock:"} {
+			rest, _, _ := strings.Cut(readFile(t, filepath.Join(in.dir, file)), section)
+			writeFile(t, filepath.Join(in.dir, file), rest)
+		}
+		for _, file := range []string{exampleWorkloadFile, "templates/cronjob.yaml"} {
+			in.edit(file, `include "sidelock.inject" (dict "sidelock" .Subcharts.sidelock "workload"`, "(print")
+		}
+		run(command)
+		if out, err := in.preview(""); err != nil || strings.Contains(out, "web-sidelock") {
+			t.Errorf("the release still has sidelock's objects (error: %v):\n%.1000s", err, out)
 		}
 	})
 }

@@ -26,9 +26,12 @@ shortened and ends in a hash, so that names that differ only at the end stay dis
 {{- if dig "enabled" (include "sidelock.runsVoters" .) .Values.networkPolicy }}true{{ end }}
 {{- end }}
 
-{{/* Names the pods that vote. The peer Service records it, so that an upgrade can detect a change. */}}
+{{/* Names the mode and the pods that vote. The peer Service records it, so that an upgrade detects a change. */}}
 {{- define "sidelock.topology" -}}
-{{- if include "sidelock.runsVoters" . }}dedicated voters{{ else }}voting sidecars{{ end }}
+{{- if eq .Values.mode "central" }}central mode
+{{- else if .Values.dedicatedVoters }}dedicated voters
+{{- else }}voting sidecars
+{{- end }}
 {{- end }}
 
 {{/* The headless Service through which the pods discover each other. Its name is also the cluster name. */}}

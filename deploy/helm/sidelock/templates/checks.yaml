@@ -16,13 +16,14 @@
   {{- end }}
 {{- end }}
 
-{{- /* An upgrade can stop the old voters before the new ones have joined. */}}
+{{- /* An upgrade can stop the old voters before the new ones have joined, and each mode has its own API. */}}
 {{- with lookup "v1" "Service" .Release.Namespace (include "sidelock.peerServiceName" .) }}
   {{- $topology := include "sidelock.topology" $ }}
   {{- if ne (dig "metadata" "annotations" "sidelock-topology" "" .) $topology }}
-    {{- fail (print "switching " $name " to " $topology " could replace the cluster with an empty one; "
-      "keep the previous values of dedicatedVoters and mode, or first remove sidelock and its volume claims, "
-      "as the chart's README describes") }}
+    {{- fail (print "switching " $name " to " $topology " could replace the cluster with an empty one, "
+      "or cut off its clients; keep the previous values of dedicatedVoters and mode, or first remove sidelock and its "
+      "volume claims, as the chart's README describes. If you have removed the dependency, delete its archive in "
+      "charts/ too") }}
   {{- end }}
 {{- end }}
 
