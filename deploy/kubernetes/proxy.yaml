@@ -3,6 +3,9 @@ spec:
   template:
     metadata:
       labels: {sidelock-cluster: web, sidelock-role: proxy}
+      annotations:
+        # Lets the Cluster Autoscaler evict the pod. If your pods already list volumes here, merge them, with commas.
+        cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: sidelock-data
     spec:
       initContainers:
       - name: sidelock

@@ -558,6 +558,11 @@ func TestInject_ExistingSettings_ArePreserved(t *testing.T) {
 	}
 }
 
+func TestInject_Proxy_KeepsVolumesThatAreSafeToEvict(t *testing.T) {
+	m := copyChart(t, "example").render("podAnnotations: {" + safeToEvictAnnotation + ": 'cache,tmp'}")
+	checkJSON(t, `["cache,tmp,sidelock-data"]`, m.deployments[0].Spec.Template.Annotations[safeToEvictAnnotation])
+}
+
 // exampleWithWorker returns the example chart with a second workload. The arguments are added to sidelock.inject.
 func exampleWithWorker(t *testing.T, kind string, replicas int, arguments string) chart {
 	t.Helper()

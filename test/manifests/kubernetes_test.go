@@ -139,6 +139,9 @@ var mutations = []mutation{
 	{"volumes", "voters", votersFile, "sidelock-cluster: web, velero", "velero"},
 	{"backups", "voters", votersFile, "velero.io/exclude-from-backup", "backup"},
 	{"backups", "deployment", recommendedFile, "excludes: sidelock-data", "excludes: cache"},
+	{"autoscaler", "proxy", proxyFile, "local-volumes: sidelock-data", "local-volumes: cache"},
+	{"autoscaler", "deployment", recommendedFile, "annotations:",
+		"annotations:\n        " + safeToEvictAnnotation + ": sidelock-data"},
 	{"api-stays-inside", "deployment", sidecarFile, "containerPort: 5627", "containerPort: 5625"},
 	{"api-stays-inside", "deployment", sidecarFile, "SIDELOCK_PEER_ADDR", "SIDELOCK_API_ADDR"},
 	{"api-stays-inside", "deployment", serviceFile, "port: 5626", "port: 5625"},
@@ -231,7 +234,7 @@ func TestRules_Proxy_AllowsOneReplicaAndRecreate(t *testing.T) {
 	}
 }
 
-// Removing the sidecar, its volumes and its labels from the patched Deployment must restore all original objects.
+// Removing the sidecar, its volumes and its metadata from the patched Deployment must restore all original objects.
 func TestPatch_ExistingWorkloads_OnlyAddsSidecarToNamedOne(t *testing.T) {
 	for _, application := range []string{applicationFile, "testdata/customized.yaml"} {
 		resources := []string{application, unrelatedFile}
@@ -248,6 +251,9 @@ func TestPatch_ExistingWorkloads_OnlyAddsSidecarToNamedOne(t *testing.T) {
 			})
 			delete(pod.Labels, "sidelock-cluster")
 			delete(pod.Labels, "sidelock-role")
+			if delete(pod.Annotations, safeToEvictAnnotation); len(pod.Annotations) == 0 {
+				pod.Annotations = nil
+			}
 			if !reflect.DeepEqual(got, want) {
 				t.Errorf("%s changes %s:\ngot  %+v\nwant %+v", patch, application, got, want)
 			}

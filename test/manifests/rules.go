@@ -32,6 +32,7 @@ func rules() []rule {
 		{"secret", checkPeerSecret},
 		{"volumes", checkDataDirVolume},
 		{"backups", perWorkload(checkDataDirExcludedFromBackups)},
+		{"autoscaler", perWorkload(checkOnlyProxyIsSafeToEvict)},
 		{"api-stays-inside", checkAPINotExposed},
 		{"service", checkHeadlessJoinService},
 		{"policy", checkNetworkPolicy},

@@ -111,6 +111,18 @@ func checkDataDirExcludedFromBackups(w workload, errorf reportFunc) {
 	}
 }
 
+// safeToEvictAnnotation lists the emptyDir volumes that do not keep the Cluster Autoscaler from removing a machine.
+const safeToEvictAnnotation = "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes"
+
+// checkOnlyProxyIsSafeToEvict checks that the Cluster Autoscaler may discard the data of a proxy, but not of a voter.
+func checkOnlyProxyIsSafeToEvict(w workload, errorf reportFunc) {
+	mounted, _ := findMount(w.sidecar(), w.flagValue("data-dir"))
+	listed := slices.Contains(strings.Split(w.podTemplate.Annotations[safeToEvictAnnotation], ","), mounted.Name)
+	if want := !w.canBeMember(); listed != want {
+		errorf("%s: %s lists the volume %s: %t, want %t", w.name, safeToEvictAnnotation, mounted.Name, listed, want)
+	}
+}
+
 // checkAPINotExposed checks that an API without TLS and API keys listens on its default loopback address, and that no
 // port or Service exposes it.
 func checkAPINotExposed(m *manifest, _ serverFacts, errorf reportFunc) {
