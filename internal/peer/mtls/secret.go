@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -131,10 +132,18 @@ func isRepeatingPattern(s string) bool {
 	return false
 }
 
-// WorldReadableFiles returns those of the files that are accessible to all users.
+// WorldReadableFiles returns those of the files that are accessible to all users. It omits the files of a Kubernetes
+// volume, such as a Secret: only the containers that mount it can reach them, and chmod cannot change their mode.
 func WorldReadableFiles(files ...string) []string {
 	return slices.DeleteFunc(files, func(file string) bool {
 		info, err := os.Stat(file)
-		return err != nil || info.Mode()&0o007 == 0
+		return err != nil || info.Mode()&0o007 == 0 || isWrittenByKubelet(file)
 	})
+}
+
+// isWrittenByKubelet reports whether a file is a link into "..data", through which the kubelet updates a volume. A
+// read-only mount would prove less, because systemd and Docker mount the host's own files that way.
+func isWrittenByKubelet(file string) bool {
+	target, err := os.Readlink(file)
+	return err == nil && filepath.Dir(target) == "..data"
 }

@@ -117,3 +117,17 @@ func TestFromSecret_WorldReadableFile_Warns(t *testing.T) {
 		}
 	}
 }
+
+func TestWorldReadableFiles_KubernetesVolume_IsOmitted(t *testing.T) {
+	for dirName, want := range map[string]int{"..data": 0, "data": 1} {
+		volume := t.TempDir()
+		link, target := filepath.Join(volume, "peer.secret"), filepath.Join(dirName, "peer.secret")
+		must(t, os.Mkdir(filepath.Join(volume, dirName), 0o700))
+		must(t, os.WriteFile(filepath.Join(volume, target), []byte(oldSecret), 0o600))
+		must(t, os.Symlink(target, link))
+		must(t, os.Chmod(link, 0o644))
+		if got := WorldReadableFiles(link); len(got) != want {
+			t.Errorf("a link to %s: got %q, want %d files", target, got, want)
+		}
+	}
+}
