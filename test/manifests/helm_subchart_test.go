@@ -437,11 +437,27 @@ func admitsPeer(policy networkingv1.NetworkPolicy, podLabels map[string]string) 
 	return false
 }
 
-func TestChart_Notes_ExplainNetworkPolicy(t *testing.T) {
+// chartWithNotes returns the chart with its notes in a ConfigMap, because `helm template` does not print them.
+func chartWithNotes(t *testing.T) chart {
+	t.Helper()
 	c := copyChart(t, "sidelock")
-	// `helm template` does not print the notes.
 	writeFile(t, filepath.Join(c.dir, "templates/notes.yaml"), `{apiVersion: v1, kind: ConfigMap, metadata: {name: notes},
   data: {text: {{ include (print .Template.BasePath "/NOTES.txt") . | toJson }}}}`)
+	return c
+}
+
+func TestChart_Notes_WarnOnlyOfLimitBelowOneCPU(t *testing.T) {
+	c := chartWithNotes(t)
+	for limit, want := range map[string]bool{`""`: false, "1": false, "1000m": false, "999m": true, "0.5": true} {
+		notes := c.render("resources: {limits: {cpu: " + limit + "}}").configMaps[0].Data["text"]
+		if got := strings.Contains(notes, "resources.limits.cpu"); got != want {
+			t.Errorf("the notes warn of the limit %s: %t, want %t", limit, got, want)
+		}
+	}
+}
+
+func TestChart_Notes_ExplainNetworkPolicy(t *testing.T) {
+	c := chartWithNotes(t)
 	for _, values := range []string{"mode: central", "mode: sidecar", "networkPolicy: {enabled: false}"} {
 		m := c.render(values)
 		notes := m.configMaps[0].Data["text"]

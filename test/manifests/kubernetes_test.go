@@ -2,8 +2,12 @@ package manifests
 
 import (
 	"fmt"
+	"maps"
+	"os"
+	"os/exec"
 	"path"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -285,5 +289,58 @@ func TestCronJob_OncePer_MatchesScheduleAndTimeZone(t *testing.T) {
 	command := strings.Join(spec.JobTemplate.Spec.Template.Spec.Containers[0].Command, "|")
 	if want := "|--once-per|CRON_TZ=" + *spec.TimeZone + " " + spec.Schedule + "|"; !strings.Contains(command, want) {
 		t.Errorf("command %s does not contain %s", command, want)
+	}
+}
+
+// Under a ResourceQuota, Kubernetes rejects a pod if any of its containers is missing a request or a limit.
+func TestCronJob_AfterGuideOnQuotas_AllContainersHaveResources(t *testing.T) {
+	_, section, _ := strings.Cut(readFile(t, "../../docs/operations/kubernetes.md"), "\n### CPU quotas\n")
+	dir := t.TempDir()
+	if err := os.CopyFS(dir, os.DirFS(kubernetesDir)); err != nil {
+		t.Fatal(err)
+	}
+	cmd := exec.Command("sh", "-ec", regexp.MustCompile("(?s)```sh\n(.*?)```").FindStringSubmatch(section)[1])
+	cmd.Dir = dir
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	for _, c := range (variant{resources: []string{dir + "/cronjob.yaml"}}).build(t).workloads()[0].containers() {
+		for _, r := range []corev1.ResourceList{c.Resources.Requests, c.Resources.Limits} {
+			if r.Cpu().IsZero() || r.Memory().IsZero() {
+				t.Errorf("the container %s is missing CPU or memory in %v", c.Name, r)
+			}
+		}
+	}
+}
+
+// The guide names the files that belong in a kustomization without labels.
+func TestKustomize_LabelsAsInGuide_PassAllRules(t *testing.T) {
+	guide := readFile(t, "../../docs/operations/kubernetes.md")
+	advice := regexp.MustCompile(`(?s)If your kustomization labels all pods.*?\n\n`).FindString(guide)
+	files := variants["proxy"].files(t)
+	resources := map[bool][]string{}
+	for _, file := range variants["proxy"].resources {
+		name := path.Base(file)
+		separate := strings.Contains(advice, "`"+name+"`")
+		resources[separate] = append(resources[separate], name)
+	}
+	for name, text := range maps.Clone(files) {
+		files["app/"+name] = text
+	}
+	files["app/kustomization.yaml"] = fmt.Sprintf(`resources: [%s]
+patches: [{path: proxy.yaml}, {path: recommended.yaml}]
+labels: [{pairs: {team: shop}, includeSelectors: true}]
+`, strings.Join(resources[false], ", "))
+	_, rest, _ := strings.Cut(files["kustomization.yaml"], "secretGenerator:")
+	files["kustomization.yaml"] = "resources: [app, " + strings.Join(resources[true], ", ") + "]\nsecretGenerator:" + rest
+	m, err := buildManifest(files)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, violation := range checkAllRules(m, loadServerFacts(t)) {
+		t.Error(violation)
+	}
+	if voters := m.statefulSets[0].Spec; voters.VolumeClaimTemplates[0].Labels["team"] != "" {
+		t.Error("the label is in the volume claim template, where it cannot change")
 	}
 }

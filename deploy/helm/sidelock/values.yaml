@@ -62,7 +62,7 @@ persistence:
   annotations: {}
 
 # The memory limit covers the default cluster limits with TLS on all connections, and GOMEMLIMIT is set to 70% of it.
-# Do not set a CPU limit, because a throttled node misses heartbeats.
+# A throttled node misses heartbeats, so set no CPU limit, or at least 1 CPU if your namespace demands or adds one.
 resources:
   requests:
     cpu: 100m
