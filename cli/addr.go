@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"net/netip"
+	"strings"
 	"syscall"
 
 	"github.com/sidelock/sidelock/internal/discover"
@@ -35,6 +36,7 @@ func localAddrToward(ctx context.Context, join []string, r discover.Resolver) (
 	_ netip.Addr, unresolved []string, _ error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	join = expandJoinFiles(ctx, join)
 	// The lookups run concurrently, so that one that hangs does not use up the time of the others.
 	results := make([]chan []string, len(join))
 	for i, item := range join {
@@ -54,6 +56,22 @@ func localAddrToward(ctx context.Context, join []string, r discover.Resolver) (
 		return addr, unresolved, nil
 	}
 	return netip.Addr{}, unresolved, errors.New("no network route to other machines")
+}
+
+// expandJoinFiles replaces each file: entry with the addresses in its file, whose host names still have to be resolved.
+// The entry of a file that is missing or empty stays.
+func expandJoinFiles(ctx context.Context, join []string) (entries []string) {
+	for _, item := range join {
+		var listed []string
+		if strings.HasPrefix(item, "file:") {
+			listed = resolveJoinEntry(ctx, item, nil)
+		}
+		if len(listed) == 0 {
+			listed = []string{item}
+		}
+		entries = append(entries, listed...)
+	}
+	return entries
 }
 
 func resolveJoinEntry(ctx context.Context, item string, r discover.Resolver) (addrs []string) {
