@@ -5,14 +5,14 @@ import (
 	"os"
 
 	"github.com/sidelock/sidelock/cli"
-	"github.com/sidelock/sidelock/internal/timerslack"
+	"github.com/sidelock/sidelock/internal/tuning"
 	"github.com/sidelock/sidelock/raftnode"
 	"github.com/sidelock/sidelock/server"
 )
 
 func main() {
 	if len(os.Args) > 1 && os.Args[1] == "serve" {
-		timerslack.Raise()
+		tuning.Apply()
 	}
 	os.Exit(cli.Main(os.Args[1:], os.Environ(), os.Stdout, os.Stderr,
 		cli.App{Serve: server.Serve, Recover: raftnode.Recover}))

@@ -3,10 +3,12 @@
 package e2e_test
 
 import (
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/sidelock/sidelock/test/support/testcluster"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // TestIdleSidecar_RarelyWakesUp checks that nothing polls frequently, which matters because every application
@@ -35,4 +37,12 @@ func TestServe_Started_SetsTimerSlack(t *testing.T) {
 	if slack, known := n.TimerSlack(); known && slack != time.Millisecond {
 		t.Errorf("the timer slack is %v", slack)
 	}
+}
+
+func TestServe_GOMAXPROCSSet_LogsIt(t *testing.T) {
+	parallel(t)
+	n := testcluster.NewUnstarted(t, 1).Nodes[0]
+	n.Env = []string{"GOMAXPROCS=7"}
+	n.Start()
+	testenv.Eventually(t, "the number in the log", func() bool { return strings.Contains(n.Log(), "gomaxprocs=7") })
 }
