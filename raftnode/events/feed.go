@@ -18,17 +18,25 @@ import (
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
 
+// A feed retains fewer events the older they are; see oldestIsExpired.
+const (
+	// minRetentionTime applies to any number of events, so that a subscriber has time to load a snapshot.
+	minRetentionTime = 5 * time.Second
+	// failoverRetentionTime applies to the last failoverRetainedEvents, so that a subscriber can resume on another node.
+	// It must exceed the 40 s after which a client leaves a silent stream.
+	failoverRetentionTime  = time.Minute
+	failoverRetainedEvents = 1 << 15
+	minRetainedEvents      = 1 << 11 // number of events retained regardless of age
+)
+
 // These constants limit the size of a feed and of its reads.
 const (
-	minRetainedEvents = 1 << 15 // number of events retained regardless of age
-	// newer events are also retained, so that a subscriber has time to load a snapshot
-	minRetentionTime = 5 * time.Second
-	maxFeedBytes     = 16 << 20 // approximate limit on the total size of a feed
-	maxBatchEvents   = 64       // maximum number of events per read
+	maxFeedBytes   = 16 << 20 // approximate limit on the total size of a feed
+	maxBatchEvents = 64       // maximum number of events per read
 	// a batch is complete at this encoded size; bounds the memory per subscriber
 	maxBatchBytes = 16 << 10
 	// after this many filtered-out events, a subscriber is sent its position
-	filteredEventsPerPositionUpdate = minRetainedEvents / 4
+	filteredEventsPerPositionUpdate = failoverRetainedEvents / 4
 	// number of subscribers that may filter, decode and encode events at a time; without a limit,
 	// TestCrowd_BusyStreamsOnLeader_OtherKeyGetsEventsInTime fails
 	maxReaders = 4
@@ -130,7 +138,7 @@ func (f *Feed) BudgetUsage() []budget.Usage {
 	return []budget.Usage{f.snapshots.usage(), f.readers.Usage(), f.backlogs.Usage()}
 }
 
-// Add appends the events of one log entry.
+// Add appends the events of one log entry, and evicts old events, even if the entry has none.
 func (f *Feed) Add(index uint64, events []lease.Event) {
 	f.mu.Lock()
 	if f.firstAddAt.IsZero() {
@@ -158,8 +166,7 @@ func (f *Feed) Add(index uint64, events []lease.Event) {
 		defer f.readAheadDue.NotifyAll()
 	}
 	f.burst.recordEntry(f.totalBytes-bytesBefore, now)
-	for f.totalBytes > maxFeedBytes+f.burst.bytes ||
-		f.entries.len() > minRetainedEvents && now-f.entries.oldest().addedAt > minRetentionTime {
+	for f.totalBytes > maxFeedBytes+f.burst.bytes || f.oldestIsExpired(now) {
 		f.evictOldest()
 	}
 	f.appliedPosition = ID{index + 1, 0}
@@ -167,6 +174,17 @@ func (f *Feed) Add(index uint64, events []lease.Event) {
 	if len(events) > 0 {
 		f.updates.NotifyAll()
 	}
+}
+
+// oldestIsExpired reports whether the oldest event has been retained for long enough, given the number of newer ones.
+func (f *Feed) oldestIsExpired(now time.Duration) bool {
+	switch count := f.entries.len(); {
+	case count <= minRetainedEvents:
+		return false
+	case count <= failoverRetainedEvents:
+		return now-f.entries.oldest().addedAt > failoverRetentionTime
+	}
+	return now-f.entries.oldest().addedAt > minRetentionTime
 }
 
 func (f *Feed) evictOldest() {

@@ -30,3 +30,33 @@ func TestFeed_TenThousandLocksASecond_KeepsFiveSeconds(t *testing.T) {
 		}
 	})
 }
+
+// The figures are those of docs/reference/limits.md.
+func TestFeed_OldEvents_AreEvictedByNextEntry(t *testing.T) {
+	for _, c := range []struct {
+		added int
+		age   time.Duration
+		want  int
+	}{
+		{2048, 24 * time.Hour, 2048},
+		{10_000, time.Minute, 10_000},
+		{10_000, time.Minute + time.Nanosecond, 2048},
+		{40_000, 5 * time.Second, 40_000},
+		{40_000, time.Minute, 32_768},
+		{40_000, time.Hour, 2048},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var f Feed
+			last := uint64(c.added)
+			for i := range last {
+				f.Add(i+1, []lease.Event{grantedEvent("a")})
+			}
+			time.Sleep(c.age)
+			f.Add(last+1, nil)
+			_, canResume := f.seek(ID{last - uint64(c.want), 1})
+			if got := f.entries.len(); got != c.want || !canResume {
+				t.Errorf("%d events after %v: %d are left, want %d; resumable: %t", c.added, c.age, got, c.want, canResume)
+			}
+		})
+	}
+}

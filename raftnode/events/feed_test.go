@@ -39,14 +39,14 @@ func testFeedOverflow(t *testing.T) {
 	if !ok {
 		t.Fatal("seek did not find the first position after the reset")
 	}
-	for i := range uint64(minRetainedEvents/2 + 10) {
+	for i := range uint64(failoverRetainedEvents/2 + 10) {
 		f.Add(11+i, []lease.Event{grantedEvent("a"), grantedEvent("b")})
 	}
 	if events, _, _, result := f.readBatch(start, Filter{}); result != readOK || events[0].ID != (ID{11, 1}) {
 		t.Errorf("recent events were evicted: result %d", result)
 	}
 	time.Sleep(minRetentionTime + time.Nanosecond)
-	last := uint64(11 + minRetainedEvents/2 + 10)
+	last := uint64(11 + failoverRetainedEvents/2 + 10)
 	f.Add(last, []lease.Event{grantedEvent("a"), grantedEvent("b")})
 	if _, _, _, result := f.readBatch(start, Filter{}); result != readTooSlow {
 		t.Errorf("a reader that fell behind got result %d, want readTooSlow", result)

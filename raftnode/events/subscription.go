@@ -242,8 +242,8 @@ func (s *subscription) updateCaughtUpAtLocked(committed time.Time) {
 const (
 	// maxBacklogBytes limits the backlogs of all subscriptions together.
 	maxBacklogBytes = 4 << 20
-	// readAheadBytes is the size of the new events after which subscriptions read ahead. It is a small part of what the
-	// feed retains, even if all events are tiny.
+	// readAheadBytes is the size of the new events after which subscriptions read ahead. It is a small part of what a
+	// busy feed retains, even if all events are tiny.
 	readAheadBytes = 256 << 10
 )
 
