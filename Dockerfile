@@ -41,7 +41,8 @@ ENV SIDELOCK_DEFAULT_DATA_DIR=/data/node \
     SIDELOCK_DEFAULT_OPS_ADDR=:5627 \
     TMPDIR=/data
 EXPOSE 5626 5627
-HEALTHCHECK --interval=5s --timeout=3s --start-period=30s CMD ["/sidelock", "status", "--ready"]
+# Each check starts a process through runc, which costs as much CPU time as a minute of an idle node.
+HEALTHCHECK --interval=30s --timeout=3s --start-period=30s CMD ["/sidelock", "status", "--ready"]
 ENTRYPOINT ["/sidelock"]
 CMD ["serve"]
 

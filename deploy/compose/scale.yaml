@@ -19,12 +19,19 @@ services:
     restart: unless-stopped
     stop_grace_period: 40s # --drain-timeout plus time to shut down
 
+  # Exits once the node is ready. Its first health check can take 30 s, so the application waits for this instead.
+  ready:
+    image: curlimages/curl:8.16.0
+    command: curl -fsS --noproxy * --max-time 3 --retry 120 --retry-delay 1 --retry-all-errors sidelock:5627/readyz
+    depends_on: {sidelock: {condition: service_started}}
+    init: true
+
   app:
     image: curlimages/curl:8.16.0
     command: [sh, /app.sh]
     environment: {SIDELOCK_SERVER: "http://sidelock:5625"}
     volumes: [./app.sh:/app.sh:ro]
-    depends_on: {sidelock: {condition: service_healthy}}
+    depends_on: {sidelock: {condition: service_started}, ready: {condition: service_completed_successfully}}
     init: true
     restart: unless-stopped
 

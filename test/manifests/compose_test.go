@@ -42,7 +42,8 @@ func checkCompose(t *testing.T, text string, f serverFacts) (violations []string
 			}
 		}
 		if app, is := strings.CutPrefix(name, "app-"); is {
-			if sidecar := "sidecar-" + app; s.NetworkMode != "service:pod-"+app || s.DependsOn[sidecar] == nil {
+			if sidecar := "sidecar-" + app; s.NetworkMode != "service:pod-"+app || s.DependsOn[sidecar] == nil ||
+				fmt.Sprint(s.DependsOn["ready"]) != "map[condition:service_completed_successfully]" {
 				errorf("%s is not on the loopback of %s, or does not wait for it", name, sidecar)
 			}
 		}
@@ -104,6 +105,15 @@ func TestComposeScale_Environment_MatchesServeFlags(t *testing.T) {
 	}
 }
 
+// Docker 20.10 runs the first health check only after its interval of 30 s.
+func TestCompose_Applications_DoNotWaitForHealthCheck(t *testing.T) {
+	for _, path := range []string{composePath, "../../deploy/compose/scale.yaml"} {
+		if strings.Contains(readFile(t, path), "service_healthy") {
+			t.Errorf("%s uses service_healthy; depend on the service ready instead", path)
+		}
+	}
+}
+
 func TestComposeScale_Node_IsHardenedLikeSidecars(t *testing.T) {
 	hardening := func(path, service string) string {
 		var c composeFile
@@ -131,6 +141,7 @@ func TestCompose_MatchesServer(t *testing.T) {
 		{`"127.0.0.1:${PROMETHEUS_PORT:-9090}:9090"`, `"${PROMETHEUS_PORT:-9090}:9090"`},
 		{"network_mode: service:pod-2", "network_mode: service:pod-1"},
 		{"network_mode: service:pod-2\n    environment: {<<", "environment: {<<"},
+		{"ready: {condition: service_completed_successfully}", "ready: {condition: service_started}"},
 		{"depends_on: {sidecar-3:", "depends_on: {sidecar-1:"},
 		{"volumes: [secret:/secret:ro, data-3:/data]", "volumes: [secret:/secret:ro, data-2:/data]"},
 		{"volumes: [secret:/secret:ro, data-3:/data]", "volumes: [secret:/secret, data-3:/data]"},
