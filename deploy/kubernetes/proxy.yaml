@@ -28,7 +28,7 @@ spec:
         startupProbe: {httpGet: {path: "/readyz?fail_open=1", port: 5627}, periodSeconds: 1, failureThreshold: 3600}
         livenessProbe: {httpGet: {path: /livez, port: 5627}, timeoutSeconds: 5, failureThreshold: 6,
           terminationGracePeriodSeconds: 5}
-        resources: {requests: {cpu: 100m, memory: 64Mi}, limits: {memory: 512Mi}}
+        resources: {requests: {cpu: 100m, memory: 32Mi}, limits: {memory: 512Mi}}
         securityContext: {runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, allowPrivilegeEscalation: false,
           readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}, seccompProfile: {type: RuntimeDefault}}
         volumeMounts:
