@@ -4,9 +4,12 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"image/color"
+	"io"
 	"os"
+	"slices"
 	"strconv"
 
 	"gonum.org/v1/plot"
@@ -75,37 +78,38 @@ func addPoint(curves []*curve, p growthPoint) []*curve {
 // drawCurves draws each curve in a separate plot. Both axes are logarithmic, so a cost that is proportional to the
 // count rises by one decade per decade.
 func drawCurves(curves []*curve, path string) error {
-	rows := (len(curves) + columns - 1) / columns
-	plots := make([][]*plot.Plot, rows)
-	for i, c := range curves {
+	var plots []*plot.Plot
+	for _, c := range curves {
 		p, err := drawCurve(c)
 		if err != nil {
 			return err
 		}
-		plots[i/columns] = append(plots[i/columns], p)
-	}
-	for i := range plots {
-		for len(plots[i]) < columns {
-			plots[i] = append(plots[i], nil)
-		}
-	}
-	canvas := vgsvg.New(columns*plotWidth, vg.Length(rows)*plotHeight)
-	tiles := draw.Tiles{Rows: rows, Cols: columns, PadX: vg.Centimeter / 2, PadY: vg.Centimeter / 2}
-	for r, row := range plot.Align(plots, tiles, draw.New(canvas)) {
-		for c, at := range row {
-			if plots[r][c] != nil {
-				plots[r][c].Draw(at)
-			}
-		}
+		plots = append(plots, p)
 	}
 	f, err := os.Create(path)
 	if err != nil {
 		return err
 	}
-	if _, err := canvas.WriteTo(f); err != nil {
-		return err
+	return errors.Join(writePlots(f, plots), f.Close())
+}
+
+// writePlots writes one SVG image, in which the plots are arranged in rows.
+func writePlots(w io.Writer, plots []*plot.Plot) error {
+	for len(plots)%columns != 0 {
+		plots = append(plots, nil)
 	}
-	return f.Close()
+	rows := slices.Collect(slices.Chunk(plots, columns))
+	canvas := vgsvg.New(columns*plotWidth, vg.Length(len(rows))*plotHeight)
+	tiles := draw.Tiles{Rows: len(rows), Cols: columns, PadX: vg.Centimeter / 2, PadY: vg.Centimeter / 2}
+	for r, row := range plot.Align(rows, tiles, draw.New(canvas)) {
+		for c, at := range row {
+			if rows[r][c] != nil {
+				rows[r][c].Draw(at)
+			}
+		}
+	}
+	_, err := canvas.WriteTo(w)
+	return err
 }
 
 // abbreviatedLogTicks labels the powers of ten in abbreviated form, such as 1k for 1000.

@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	mathrand "math/rand/v2"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -43,12 +44,7 @@ func runRandomFaults(t *testing.T, size int) {
 	g := testcluster.StartWithLinks(t, size, "--drain-timeout", "1s")
 	h := newHistory()
 	before := leaderTerm(t, g)
-	ctx, stop := context.WithCancel(t.Context())
-	var clients sync.WaitGroup
-	for i := range workerCount {
-		w := &worker{id: i, rng: mathrand.New(mathrand.NewPCG(seed, uint64(i))), cluster: g, h: h}
-		clients.Go(func() { w.run(ctx) })
-	}
+	stopWorkers := startWorkers(t.Context(), g, h, seed)
 	f := &nemesis{t: t, cluster: g, rng: mathrand.New(mathrand.NewPCG(seed, 1<<32)), counts: map[string]int{}}
 	seconds := int(chaosDuration.Seconds())
 	checkActivity := func() error {
@@ -69,11 +65,28 @@ func runRandomFaults(t *testing.T, size int) {
 			"elections":       {elections, seconds / 2},
 		}.check()
 	}
-	f.injectUntil(ctx, time.Now().Add(*chaosDuration), checkActivity)
-	stop()
-	clients.Wait()
-	changes := int(leaderTerm(t, g) - before)
+	f.injectUntil(t.Context(), time.Now().Add(*chaosDuration), checkActivity)
+	stopWorkers()
+	checkHistory(t, h, f, int(leaderTerm(t, g)-before))
+}
 
+// startWorkers starts the clients of a randomized run. The returned function stops them and waits for them.
+func startWorkers(ctx context.Context, g *testcluster.Cluster, h *clientHistory, seed uint64) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var clients sync.WaitGroup
+	for i := range workerCount {
+		w := &worker{id: i, rng: mathrand.New(mathrand.NewPCG(seed, uint64(i))), cluster: g, h: h}
+		clients.Go(func() { w.run(ctx) })
+	}
+	return func() {
+		cancel()
+		clients.Wait()
+	}
+}
+
+// checkHistory logs a summary of a finished run, and reports its violations.
+func checkHistory(t *testing.T, h *clientHistory, f *nemesis, leaderChanges int) {
+	t.Helper()
 	h.check()
 	handovers, latest := h.handovers()
 	streams, elections := h.countByKind()
@@ -82,7 +95,7 @@ func runRandomFaults(t *testing.T, size int) {
 			"%d stale holders rejected by the register, %d reads; worst unavailability %s, worst late expiry %s; "+
 			"%d grants by streams, of which %d were resumed, %d in elections, %d warnings of jeopardy; "+
 			"%d starts without a renewal after a wait longer than the TTL",
-		h.ok+h.failed+h.unknown, h.ok, h.failed, h.unknown, len(h.grants), handovers, f.total(), len(f.counts), changes,
+		h.ok+h.failed+h.unknown, h.ok, h.failed, h.unknown, len(h.grants), handovers, f.total(), len(f.counts), leaderChanges,
 		len(h.violations),
 		h.fencedWrites, len(h.reads), h.worstGap.Round(time.Millisecond), latest.Round(time.Millisecond),
 		streams, h.resumed, elections, h.warned, h.longWaits)
@@ -102,7 +115,8 @@ type nemesis struct {
 	t       *testing.T
 	cluster *testcluster.Cluster
 	rng     *mathrand.Rand
-	counts  map[string]int // by kind
+	counts  map[string]int      // by kind
+	spared  []*testcluster.Node // paused instead of killed or stopped
 }
 
 func (nem *nemesis) total() (n int) {
@@ -177,6 +191,10 @@ func (nem *nemesis) processFaults(ctx context.Context) []faultKind {
 		{"kill any", func() { nem.kill(ctx, nem.longDuration(), target) }},
 		{"pause any briefly", func() { nem.pauseNode(ctx, nem.shortDuration(), target) }},
 		{"stop any in order", func() {
+			if slices.Contains(nem.spared, target) {
+				nem.pauseNode(ctx, nem.shortDuration(), target)
+				return
+			}
 			target.Terminate()
 			target.Wait()
 			target.Start()
@@ -234,11 +252,19 @@ func (nem *nemesis) networkFaults(ctx context.Context) []faultKind {
 
 func (nem *nemesis) kill(ctx context.Context, duration time.Duration, nodes ...*testcluster.Node) {
 	for _, n := range nodes {
-		n.Kill()
+		if slices.Contains(nem.spared, n) {
+			n.Pause()
+		} else {
+			n.Kill()
+		}
 	}
 	sleep(ctx, duration)
 	for _, n := range nodes {
-		n.Start()
+		if slices.Contains(nem.spared, n) {
+			n.Resume()
+		} else {
+			n.Start()
+		}
 	}
 }
 

@@ -62,11 +62,24 @@ func (n *Node) ResetPeakMemory() {
 // PeakMemory returns the peak resident set size of a running node, in bytes.
 func (n *Node) PeakMemory() int64 {
 	n.t.Helper()
+	return n.memoryStatus("VmHWM")
+}
+
+// PrivateMemory returns the resident memory of a running node in bytes, without the pages of its binary and other
+// mapped files.
+func (n *Node) PrivateMemory() int64 {
+	n.t.Helper()
+	return n.memoryStatus("RssAnon")
+}
+
+// memoryStatus returns a field of the node's status in /proc, in bytes.
+func (n *Node) memoryStatus(field string) int64 {
+	n.t.Helper()
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.lastProcess().cmd.Process.Pid))
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	_, rest, _ := strings.Cut(string(status), "\nVmHWM:")
+	_, rest, _ := strings.Cut(string(status), "\n"+field+":")
 	line, _, _ := strings.Cut(rest, " kB\n")
 	kib, err := strconv.ParseInt(strings.TrimSpace(line), 10, 64)
 	if err != nil {
