@@ -26,7 +26,7 @@ spec:
       securityContext: {fsGroup: 65532, fsGroupChangePolicy: OnRootMismatch} # any GID makes the volume writable
       containers:
       - name: web
-        image: web:1.0.0 # your application
+        image: web:1.0.0 # your application; give it a readiness probe, so that a crashing version stalls the update
         securityContext: {runAsNonRoot: true, runAsUser: 65534, allowPrivilegeEscalation: false,
           capabilities: {drop: [ALL]}, seccompProfile: {type: RuntimeDefault}}
       initContainers:
