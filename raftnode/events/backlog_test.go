@@ -94,3 +94,21 @@ func TestFeed_EntryExceedsLimit_IsRetainedUntilSubscribersCanRead(t *testing.T) 
 		}
 	})
 }
+
+// A quiet feed retains only minRetainedEvents, so subscriptions must read ahead before that many tiny events have arrived.
+func TestReadAhead_QuietFeedEvictsExcludedEvents_DoesNotFail(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var f Feed
+		s := f.Subscribe(&fakeReplica{}, &ID{}, Filter{Prefix: "mine"})
+		defer s.ReadAhead(t.Context())()
+		const excluded = 2 * minRetainedEvents
+		for i := range uint64(excluded) {
+			time.Sleep(time.Second)
+			f.Add(i+1, []lease.Event{{Type: lease.EventGranted, Kind: lease.KindLock, Name: "x"}})
+		}
+		f.Add(excluded+1, []lease.Event{grantedEvent("mine")})
+		if d, err := s.Next(t.Context()); err != nil || len(d.Events) != 1 {
+			t.Errorf("got %d events and error %v, want one event", len(d.Events), err)
+		}
+	})
+}

@@ -23,8 +23,8 @@ const (
 	// minRetentionTime applies to any number of events, so that a subscriber has time to load a snapshot.
 	minRetentionTime = 5 * time.Second
 	// failoverRetentionTime applies to the last failoverRetainedEvents, so that a subscriber can resume on another node.
-	// It must exceed the 40 s after which a client leaves a silent stream.
-	failoverRetentionTime  = time.Minute
+	// A client leaves a silent node after 40 s, and the next one may have failed with it.
+	failoverRetentionTime  = 90 * time.Second
 	failoverRetainedEvents = 1 << 15
 	minRetainedEvents      = 1 << 11 // number of events retained regardless of age
 )

@@ -39,8 +39,8 @@ func TestFeed_OldEvents_AreEvictedByNextEntry(t *testing.T) {
 		want  int
 	}{
 		{2048, 24 * time.Hour, 2048},
-		{10_000, time.Minute, 10_000},
-		{10_000, time.Minute + time.Nanosecond, 2048},
+		{10_000, 90 * time.Second, 10_000},
+		{10_000, 91 * time.Second, 2048},
 		{40_000, 5 * time.Second, 40_000},
 		{40_000, time.Minute, 32_768},
 		{40_000, time.Hour, 2048},

@@ -242,9 +242,9 @@ func (s *subscription) updateCaughtUpAtLocked(committed time.Time) {
 const (
 	// maxBacklogBytes limits the backlogs of all subscriptions together.
 	maxBacklogBytes = 4 << 20
-	// readAheadBytes is the size of the new events after which subscriptions read ahead. It is a small part of what a
-	// busy feed retains, even if all events are tiny.
-	readAheadBytes = 256 << 10
+	// readAheadBytes is the size of the new events after which subscriptions read ahead. It is well below the size of
+	// minRetainedEvents, even if all events are tiny.
+	readAheadBytes = 64 << 10
 )
 
 // backlogBatch is a non-empty batch of events that a subscription has read ahead.
