@@ -28,6 +28,12 @@ x-sidecar: &sidecar
   restart: unless-stopped
   stop_grace_period: 40s # --drain-timeout plus time to shut down
 
+# Exits once its sidecar is ready. The application waits for this, because the first health check can take 30 s.
+x-ready: &ready
+  image: curlimages/curl:8.16.0
+  command: curl -fsS --noproxy * --max-time 3 --retry 120 --retry-delay 1 --retry-all-errors localhost:5627/readyz
+  init: true
+
 x-app: &app
   image: curlimages/curl:8.16.0
   command: [sh, /app.sh]
@@ -63,34 +69,35 @@ services:
     environment: {<<: *settings, SIDELOCK_NODE: web-3}
     volumes: [secret:/secret:ro, data-3:/data]
 
-  # Exits once all sidecars are ready. Their first health check can take 30 s, so the applications wait for this instead.
-  ready:
-    image: curlimages/curl:8.16.0
-    command: >-
-      curl -fsS --fail-early --noproxy * --max-time 3 --retry 120 --retry-delay 1 --retry-all-errors
-      pod-1:5627/readyz pod-2:5627/readyz pod-3:5627/readyz
-    depends_on:
-      sidecar-1: {condition: service_started}
-      sidecar-2: {condition: service_started}
-      sidecar-3: {condition: service_started}
-    init: true
+  ready-1:
+    <<: *ready
+    network_mode: service:pod-1
+    depends_on: {sidecar-1: {condition: service_started}}
+  ready-2:
+    <<: *ready
+    network_mode: service:pod-2
+    depends_on: {sidecar-2: {condition: service_started}}
+  ready-3:
+    <<: *ready
+    network_mode: service:pod-3
+    depends_on: {sidecar-3: {condition: service_started}}
 
   app-1:
     <<: *app
     network_mode: service:pod-1
-    depends_on: {sidecar-1: {condition: service_started}, ready: {condition: service_completed_successfully}}
+    depends_on: {sidecar-1: {condition: service_started}, ready-1: {condition: service_completed_successfully}}
     environment: {NAME: web-1}
     volumes: [./compose/app.sh:/app.sh:ro]
   app-2:
     <<: *app
     network_mode: service:pod-2
-    depends_on: {sidecar-2: {condition: service_started}, ready: {condition: service_completed_successfully}}
+    depends_on: {sidecar-2: {condition: service_started}, ready-2: {condition: service_completed_successfully}}
     environment: {NAME: web-2}
     volumes: [./compose/app.sh:/app.sh:ro]
   app-3:
     <<: *app
     network_mode: service:pod-3
-    depends_on: {sidecar-3: {condition: service_started}, ready: {condition: service_completed_successfully}}
+    depends_on: {sidecar-3: {condition: service_started}, ready-3: {condition: service_completed_successfully}}
     environment: {NAME: web-3}
     volumes: [./compose/app.sh:/app.sh:ro]
 

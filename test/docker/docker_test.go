@@ -156,7 +156,8 @@ func testSingleNode(t *testing.T) {
 	volume := createVolume(t)
 	start := func() string {
 		id := mustRun(t, "docker", "run", "--detach", "--network", "none", "--read-only", "--cap-drop", "ALL", "--security-opt",
-			"no-new-privileges", "--volume", volume+":/data", "--env", "SIDELOCK_BOOTSTRAP_EXPECT=1", image)
+			"no-new-privileges", "--volume", volume+":/data", "--env", "SIDELOCK_BOOTSTRAP_EXPECT=1",
+			"--health-interval", "1s", image)
 		t.Cleanup(func() { mustRun(t, "docker", "rm", "--force", id) })
 		awaitHealth(t, id, healthy)
 		return id

@@ -41,10 +41,12 @@ func checkCompose(t *testing.T, text string, f serverFacts) (violations []string
 				errorf("%s: the port %s is open to others than this machine", name, p)
 			}
 		}
-		if app, is := strings.CutPrefix(name, "app-"); is {
-			if sidecar := "sidecar-" + app; s.NetworkMode != "service:pod-"+app || s.DependsOn[sidecar] == nil ||
-				fmt.Sprint(s.DependsOn["ready"]) != "map[condition:service_completed_successfully]" {
-				errorf("%s is not on the loopback of %s, or does not wait for it", name, sidecar)
+		if role, n, _ := strings.Cut(name, "-"); role == "app" || role == "ready" {
+			if s.NetworkMode != "service:pod-"+n || s.DependsOn["sidecar-"+n] == nil {
+				errorf("%s is not on the loopback of sidecar-%s, or does not depend on it", name, n)
+			}
+			if role == "app" && fmt.Sprint(s.DependsOn["ready-"+n]) != "map[condition:service_completed_successfully]" {
+				errorf("%s does not wait until its sidecar is ready", name)
 			}
 		}
 		if secret := slices.ContainsFunc(s.Volumes,
@@ -109,7 +111,7 @@ func TestComposeScale_Environment_MatchesServeFlags(t *testing.T) {
 func TestCompose_Applications_DoNotWaitForHealthCheck(t *testing.T) {
 	for _, path := range []string{composePath, "../../deploy/compose/scale.yaml"} {
 		if strings.Contains(readFile(t, path), "service_healthy") {
-			t.Errorf("%s uses service_healthy; depend on the service ready instead", path)
+			t.Errorf("%s uses service_healthy; depend on a service that waits for readiness instead", path)
 		}
 	}
 }
@@ -141,7 +143,7 @@ func TestCompose_MatchesServer(t *testing.T) {
 		{`"127.0.0.1:${PROMETHEUS_PORT:-9090}:9090"`, `"${PROMETHEUS_PORT:-9090}:9090"`},
 		{"network_mode: service:pod-2", "network_mode: service:pod-1"},
 		{"network_mode: service:pod-2\n    environment: {<<", "environment: {<<"},
-		{"ready: {condition: service_completed_successfully}", "ready: {condition: service_started}"},
+		{"ready-1: {condition: service_completed_successfully}", "ready-1: {condition: service_started}"},
 		{"depends_on: {sidecar-3:", "depends_on: {sidecar-1:"},
 		{"volumes: [secret:/secret:ro, data-3:/data]", "volumes: [secret:/secret:ro, data-2:/data]"},
 		{"volumes: [secret:/secret:ro, data-3:/data]", "volumes: [secret:/secret, data-3:/data]"},
