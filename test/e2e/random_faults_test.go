@@ -254,6 +254,7 @@ func (nem *nemesis) kill(ctx context.Context, duration time.Duration, nodes ...*
 	for _, n := range nodes {
 		if slices.Contains(nem.spared, n) {
 			n.Pause()
+			duration = nem.longDuration() // a short pause causes no election
 		} else {
 			n.Kill()
 		}

@@ -15,9 +15,12 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/sidelock/sidelock/client"
+	"github.com/sidelock/sidelock/client/admin"
 	"github.com/sidelock/sidelock/test/support/testcluster"
 	"github.com/sidelock/sidelock/test/support/testenv"
 )
@@ -33,8 +36,8 @@ const (
 )
 
 // TestSoak_SteadyLoadWithFaults_NothingGrows runs the clients and the faults of TestRandomFaults_GuaranteesHold for the
-// duration of -chaos, but with only one fault a minute. It adds a steady load of locks with new names. One voter and a
-// proxy are never restarted, so that a leak accumulates in them.
+// duration of -chaos, but with only one fault a minute. It adds a steady load of locks with new names, and a watcher.
+// One voter and a proxy are never restarted, so that a leak accumulates in them.
 func TestSoak_SteadyLoadWithFaults_NothingGrows(t *testing.T) {
 	seed := testenv.Seed(t)
 	g := testcluster.StartWithLinks(t, 3, "--drain-timeout", "1s")
@@ -49,12 +52,16 @@ func TestSoak_SteadyLoadWithFaults_NothingGrows(t *testing.T) {
 	defer stopWorkers()
 	orders, stopOrders := startOrderLoad(t.Context(), g, h)
 	defer stopOrders()
+	events, stopWatcher := startEventCounter(t, proxy)
+	defer stopWatcher()
 
 	start, minutes := time.Now(), max(1, int(chaosDuration.Minutes()))
 	for minute := 1; minute <= minutes; minute++ {
 		sleep(t.Context(), f.randomDuration(5*time.Second, 35*time.Second))
 		f.injectOne(t.Context())
 		sleep(t.Context(), time.Until(start.Add(time.Duration(minute)*time.Minute)))
+		testcluster.CloseIdleConnections() // a fault leaves up to 64 on each node, which would hide a small leak
+		sleep(t.Context(), 200*time.Millisecond)
 		for _, n := range g.Nodes {
 			samples.recordNode(minute, n)
 		}
@@ -62,11 +69,41 @@ func TestSoak_SteadyLoadWithFaults_NothingGrows(t *testing.T) {
 	}
 	stopOrders()
 	stopWorkers()
-	checkHistory(t, h, f, int(leaderTerm(t, g)-firstTerm))
+	changes := int(leaderTerm(t, g) - firstTerm)
+	checkHistory(t, h, f, changes)
+	if err := (activity{
+		"leader changes": {changes, minutes / 10},
+		"watched events": {int(events.Load()), 1000 * minutes},
+	}).check(); err != nil {
+		t.Error(err)
+	}
 	if minutes >= minMinutesForGrowth {
 		for _, n := range f.spared {
 			samples.checkGrowth(n.Name)
 		}
+	}
+}
+
+// startEventCounter counts the events of all locks through n, until the returned function is called.
+func startEventCounter(t *testing.T, n *testcluster.Node) (_ *atomic.Int64, stop func()) {
+	c, err := client.New(n.API)
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	var count atomic.Int64
+	var running sync.WaitGroup
+	running.Go(func() {
+		for _, err := range admin.New(c).Events(ctx, admin.EventsOptions{}) {
+			if err != nil {
+				t.Errorf("the watcher has failed: %v", err)
+			}
+			count.Add(1)
+		}
+	})
+	return &count, func() {
+		cancel()
+		running.Wait()
 	}
 }
 
@@ -175,14 +212,14 @@ func (s *soakSamples) recordLatencies(minute int, latencies []time.Duration) {
 	s.record(minute, "Median acquire latency (ms)", "p50", millis(500))
 }
 
-// checkGrowth fails the test if a node's use of anything stays higher throughout the last sixth of the run than it ever
-// was in the third sixth. Comparing the extremes tolerates the cycles of garbage collection and log compaction.
+// checkGrowth fails the test if a node uses more of anything in the last sixth of the run than in the third. It compares
+// medians, with a margin for the cycles of garbage collection and log compaction.
 func (s *soakSamples) checkGrowth(node string) {
+	median := func(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }
 	for quantity, values := range s.values[node] {
 		sixth := len(values) / 6
-		early, late := slices.Max(values[2*sixth:3*sixth]), slices.Min(values[5*sixth:])
-		if late > early*1.05 {
-			s.t.Errorf("%s: %s grew from at most %.1f to at least %.1f", node, quantity, early, late)
+		if early, late := median(values[2*sixth:3*sixth]), median(values[5*sixth:]); late > early*1.1+2 {
+			s.t.Errorf("%s: %s grew from %.1f to %.1f", node, quantity, early, late)
 		}
 	}
 }

@@ -46,6 +46,9 @@ func (t validatingTransport) RoundTrip(req *http.Request) (*http.Response, error
 // environment. Its connections can break at any time, because tests kill the servers.
 var sharedTransport = &http.Transport{MaxIdleConnsPerHost: 64}
 
+// CloseIdleConnections closes the connections that earlier requests to any node have left open.
+func CloseIdleConnections() { sharedTransport.CloseIdleConnections() }
+
 func newValidatingClient(t testing.TB) *http.Client {
 	t.Helper()
 	return &http.Client{Transport: newValidatingTransport(t, sharedTransport)}
