@@ -251,10 +251,12 @@ func (nem *nemesis) networkFaults(ctx context.Context) []faultKind {
 }
 
 func (nem *nemesis) kill(ctx context.Context, duration time.Duration, nodes ...*testcluster.Node) {
+	if len(nodes) == 1 && slices.Contains(nem.spared, nodes[0]) {
+		duration = nem.longDuration() // a short pause causes no election
+	}
 	for _, n := range nodes {
 		if slices.Contains(nem.spared, n) {
 			n.Pause()
-			duration = nem.longDuration() // a short pause causes no election
 		} else {
 			n.Kill()
 		}

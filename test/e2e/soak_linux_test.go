@@ -30,8 +30,7 @@ var soakOutput = flag.String("soak-output", os.DevNull, "the CSV `file` to which
 const (
 	// orderInterval gives 6,000 acquires a minute, which is enough for a p99.9.
 	orderInterval = 10 * time.Millisecond
-	// minMinutesForGrowth is the shortest run that is checked for growth. Its second half starts after the bounded
-	// caches have filled.
+	// minMinutesForGrowth is the shortest run that is checked for growth. The bounded caches must fill in its first third.
 	minMinutesForGrowth = 60
 )
 
@@ -66,16 +65,16 @@ func TestSoak_SteadyLoadWithFaults_NothingGrows(t *testing.T) {
 			samples.recordNode(minute, n)
 		}
 		samples.recordLatencies(minute, orders.takeLatencies())
+		if count := events.Swap(0); count < 1000 {
+			t.Errorf("the watcher received only %d events in minute %d", count, minute)
+		}
 	}
 	stopOrders()
 	stopWorkers()
 	changes := int(leaderTerm(t, g) - firstTerm)
 	checkHistory(t, h, f, changes)
-	if err := (activity{
-		"leader changes": {changes, minutes / 10},
-		"watched events": {int(events.Load()), 1000 * minutes},
-	}).check(); err != nil {
-		t.Error(err)
+	if changes < minutes/10 {
+		t.Errorf("the Raft leader changed only %d times", changes)
 	}
 	if minutes >= minMinutesForGrowth {
 		for _, n := range f.spared {
@@ -212,13 +211,14 @@ func (s *soakSamples) recordLatencies(minute int, latencies []time.Duration) {
 	s.record(minute, "Median acquire latency (ms)", "p50", millis(500))
 }
 
-// checkGrowth fails the test if a node uses more of anything in the last sixth of the run than in the third. It compares
-// medians, with a margin for the cycles of garbage collection and log compaction.
+// checkGrowth fails the test if a node uses over 10% more of anything in the last sixth of the run than in the third.
+// It compares the late lower quartile with the early upper one, which tolerates changes of the Raft leader and the
+// cycles of garbage collection and log compaction.
 func (s *soakSamples) checkGrowth(node string) {
-	median := func(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }
+	quartile := func(values []float64, q int) float64 { return slices.Sorted(slices.Values(values))[len(values)*q/4] }
 	for quantity, values := range s.values[node] {
 		sixth := len(values) / 6
-		if early, late := median(values[2*sixth:3*sixth]), median(values[5*sixth:]); late > early*1.1+2 {
+		if early, late := quartile(values[2*sixth:3*sixth], 3), quartile(values[5*sixth:], 1); late > early*1.1 {
 			s.t.Errorf("%s: %s grew from %.1f to %.1f", node, quantity, early, late)
 		}
 	}
