@@ -159,7 +159,7 @@ func (l *orderLoad) takeLatencies() []time.Duration {
 	return taken
 }
 
-// soakSamples keeps the samples of a soak test, and writes each to the file of -soak-output at once.
+// soakSamples keeps the samples of a soak test, and writes each to the file of -soak-output immediately.
 type soakSamples struct {
 	t      *testing.T
 	file   *os.File
