@@ -12,8 +12,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -192,13 +190,7 @@ func (s *soakSamples) recordNode(minute int, n *testcluster.Node) {
 	s.record(minute, "Private memory (MiB)", n.Name, float64(n.PrivateMemory())/mib)
 	s.record(minute, "Disk use (MiB)", n.Name, float64(diskUse(n.Dir))/mib)
 	s.record(minute, "File descriptors", n.Name, float64(n.Usage().OpenFiles))
-	_, rest, _ := strings.Cut(n.Get("/metrics").Want(s.t, 200).RawBody, "\ngo_goroutines ")
-	line, _, _ := strings.Cut(rest, "\n")
-	goroutines, err := strconv.ParseFloat(line, 64)
-	if err != nil {
-		s.t.Fatalf("go_goroutines of %s: %v", n.Name, err)
-	}
-	s.record(minute, "Goroutines", n.Name, goroutines)
+	s.record(minute, "Goroutines", n.Name, gaugeValue(s.t, n, "go_goroutines"))
 }
 
 func (s *soakSamples) recordLatencies(minute int, latencies []time.Duration) {
