@@ -491,7 +491,11 @@ func TestInject_Container_MatchesManifests(t *testing.T) {
 			}
 			want := string(data)
 			if w.flagValue("role") == "proxy" { // the chart has one value for both roles, so it requests a voter's memory
-				want = strings.Replace(want, `"memory":"32Mi"`, `"memory":"64Mi"`, 1)
+				before, after, found := strings.Cut(want, `"memory":"32Mi"`)
+				if !found {
+					t.Errorf("the manifest of a proxy does not request 32Mi: %s", want)
+				}
+				want = before + `"memory":"64Mi"` + after
 			}
 			checkJSON(t, want, describe(got[i])...)
 		}
