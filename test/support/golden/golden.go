@@ -5,8 +5,10 @@ package golden
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -60,27 +62,49 @@ func CheckMessages(t *testing.T, messages ...any) {
 // CheckContainsLines fails the test if any of lines is missing from the given file in testdata. It returns all lines of
 // that file, and the caller must verify that this release can read them.
 //
-// Until the first release, -update may rewrite the file. After that, new lines may only be added, because the lines of
-// earlier releases must stay in the file.
+// The lines of earlier releases must stay in the file, so -update only adds the missing ones.
 func CheckContainsLines(t *testing.T, file string, lines []string) (golden []string) {
 	t.Helper()
 	file = filepath.Join("testdata", file)
-	if *update {
-		if err := os.WriteFile(file, []byte(strings.Join(lines, "\n")+"\n"), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	text, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	golden = strings.Split(strings.TrimSpace(string(text)), "\n")
+	golden = readLines(t, file)
 	for _, line := range lines {
-		if !slices.Contains(golden, line) {
+		switch {
+		case slices.Contains(golden, line):
+		case *update:
+			golden = append(golden, line)
+			writeLines(t, file, golden)
+		default:
 			t.Errorf("this line is missing from %s, so other releases may not be able to read it:\n%s", file, line)
 		}
 	}
 	return golden
+}
+
+// RecordedLines returns the lines of the given file in testdata. With -update, it first creates the file from lines if
+// it does not exist. It never changes a file, which describes something that has been released.
+func RecordedLines(t *testing.T, file string, lines []string) []string {
+	t.Helper()
+	file = filepath.Join("testdata", file)
+	if _, err := os.Stat(file); *update && errors.Is(err, fs.ErrNotExist) {
+		writeLines(t, file, lines)
+	}
+	return readLines(t, file)
+}
+
+func readLines(t *testing.T, file string) []string {
+	t.Helper()
+	text, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return strings.Split(strings.TrimSpace(string(text)), "\n")
+}
+
+func writeLines(t *testing.T, file string, lines []string) {
+	t.Helper()
+	if err := os.WriteFile(file, []byte(strings.Join(lines, "\n")+"\n"), 0o644); err != nil {
+		t.Fatal(err)
+	}
 }
 
 // fillZeroFields recursively sets every exported zero field of v to a sample value.
