@@ -72,7 +72,7 @@ func TestRestore_NewClusterWithClockBehind_KeepsValuesRoundsAndTokenOrder(t *tes
 	old.Put("/v1/values/format", "value_base64", base64.StdEncoding.EncodeToString([]byte(binary))).Want(t, 200)
 	lastToken := old.Post("/v1/locks/db").Want(t, 201).Body.Token
 	runAgainst(t, old, []string{"backup", file}, 0, "saved 2 values and the rounds of 1 job")
-	runAgainst(t, old, []string{"backup", file, "--prefix", "x"}, 1, "holds a complete backup")
+	runAgainst(t, old, []string{"backup", file, "--prefix", "x"}, 1, "covers all names")
 	runAgainst(t, testcluster.Start(t, 1).Leader(), []string{"backup", file}, 1, "holds a backup of another cluster")
 	editBackup(t, file, func(b *admin.Backup) { b.CreatedAt = b.CreatedAt.Add(-49 * time.Hour) })
 
@@ -152,6 +152,57 @@ func TestRestore_InvalidThenInterrupted_CanBeRepeated(t *testing.T) {
 	runAgainst(t, n, []string{"restore", file}, 1, "nothing was restored", "truncated")
 }
 
+func TestBackup_DiskRolledBack_KeepsNewerFileUntilRestore(t *testing.T) {
+	parallel(t)
+	n := testcluster.Start(t, 1).Nodes[0]
+	file, snapshot := filepath.Join(t.TempDir(), "backup"), filepath.Join(t.TempDir(), "snapshot")
+	nightly := []string{"backup", file}
+	workAndStop := func(round, progress string) {
+		runAgainst(t, n, []string{"run", "job", "--round", round, "--", "true"}, 0)
+		n.Put("/v1/values/import", "value", progress).Want(t, 200)
+		n.Put("/v1/values/unchanged", "value", "same").Want(t, 200)
+		runAgainst(t, n, nightly, 0)
+		stopGracefully(t, n)
+	}
+	workAndStop("mon", "1")
+	n.CopyDataTo(snapshot)
+	n.Start()
+	n.AwaitReady()
+	workAndStop("tue", "4200")
+	if err := os.RemoveAll(n.Dir); err != nil {
+		t.Fatal(err)
+	}
+	testcluster.CopyFiles(t, snapshot, n.Dir)
+	n.Start()
+	n.AwaitReady()
+
+	runAgainst(t, n, nightly, 1, "no backup was written", "a newer value of import", "sidelock restore --overwrite")
+	runAgainst(t, n, []string{"restore", file, "--overwrite", "--prefix", "import"}, 0)
+	runAgainst(t, n, []string{"value", "get", "import"}, 0, "4200")
+	runAgainst(t, n, nightly, 1, "a newer round of job")
+	runAgainst(t, n, []string{"restore", file, "--overwrite"}, 0)
+	runAgainst(t, n, nightly, 0)
+}
+
+func TestBackup_OrdinaryChanges_NeedNoOverwrite(t *testing.T) {
+	parallel(t)
+	n := testcluster.Start(t, 1).Nodes[0]
+	file := filepath.Join(t.TempDir(), "backup")
+	n.Put("/v1/values/obsolete", "value", "1").Want(t, 200)
+	n.Put("/v1/values/kept", "value", "1").Want(t, 200)
+	for _, change := range []func(){
+		func() { runAgainst(t, n, []string{"run", "job", "--round", "tue", "--", "true"}, 0) },
+		func() { n.AdminRequest("DELETE", "/v1/rounds", "name", "job").Want(t, 200) },
+		func() { runAgainst(t, n, []string{"run", "job", "--round", "mon", "--", "false"}, 1) },
+		func() { n.Post("/v1/locks/job", "round", "wed").Want(t, 201) },
+		func() { n.Delete("/v1/values/obsolete").Want(t, 200) },
+		func() { runAgainst(t, n, []string{"restore", file}, 0) },
+	} {
+		change()
+		runAgainst(t, n, []string{"backup", file}, 0)
+	}
+}
+
 func TestBackup_NarrowKey_SaysThatItIsPartial(t *testing.T) {
 	parallel(t)
 	dir := testcluster.ShortTempDir(t)
@@ -172,6 +223,8 @@ func TestBackup_NarrowKey_SaysThatItIsPartial(t *testing.T) {
 	const partial = "the backup is partial: its API key could read only the prefixes web"
 	file := dir + "/backup"
 	runAgainst(t, n, []string{"backup", file, "--api-key-file", dir + "/all", "--prefix", "b"}, 0, "1 value", "is partial")
+	runAgainst(t, n, []string{"backup", file, "--api-key-file", dir + "/web"}, 1, "covers the names that start with b")
+	runAgainst(t, n, []string{"backup", file, "--api-key-file", dir + "/web", "--overwrite"}, 0, "1 value", partial)
 	runAgainst(t, n, []string{"backup", file, "--api-key-file", dir + "/web"}, 0, "1 value", partial)
 	runAgainst(t, n, []string{"restore", file, "--api-key-file", dir + "/web"}, 1, "nothing was restored", "required verb admin")
 	runAgainst(t, n, []string{"restore", file, "--api-key-file", dir + "/all"}, 0, partial, "1 unchanged")
