@@ -7,6 +7,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -16,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sidelock/sidelock/test/support/recording"
 	"github.com/sidelock/sidelock/test/support/testcluster"
 )
 
@@ -27,40 +29,58 @@ type replayedRequest struct {
 }
 
 // replayRecording resends the requests of a recording and compares the responses with the recorded ones.
-func replayRecording(t *testing.T, n *testcluster.Node, conversation string) {
+func replayRecording(t *testing.T, n *testcluster.Node, file string) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	calls, mapping := map[int]*replayedRequest{}, &idMapping{ids: map[string]string{}}
-	for text := range strings.Lines(conversation) {
-		var e recordedEvent
-		if err := json.Unmarshal([]byte(mapping.replace(text)), &e); err != nil {
-			t.Fatal(err)
-		}
+	calls, breaks := map[int]*replayedRequest{}, recording.Breaks(t, file)
+	mapping := &idMapping{ids: map[string]string{}, eventIDs: map[string]string{}}
+	for i, text := range slices.Collect(strings.Lines(string(recording.Read(t, file)))) {
+		line, e := i+1, mapping.decode(t, text)
 		c := calls[e.Call]
 		switch {
 		case e.Ask != "":
 			calls[e.Call] = processStartRequest(ctx, t, n, e)
 		case e.Sent != nil:
 			if _, err := c.body.Write(append(e.Sent, '\n')); err != nil {
-				t.Fatalf("%s%v", text, err)
+				t.Fatalf("line %d: %v", line, err)
 			}
-		case e.Status != 0:
-			resp := <-c.resp
-			if resp == nil || resp.StatusCode != e.Status {
-				t.Fatalf("%sgot %+v", text, resp)
-			}
-			c.lines = bufio.NewReader(resp.Body)
 		default:
-			got := []byte(`{"event":"keepalive"}`) // keepalives can arrive at any time
-			for bytes.Contains(got, []byte(`"event":"keepalive"`)) {
-				var err error
-				if got, err = c.lines.ReadBytes('\n'); err != nil && len(got) == 0 {
-					t.Fatalf("%s%v", text, err)
-				}
+			got, err := c.receive(e.Status != 0)
+			if err != nil {
+				t.Fatalf("line %d: %v", line, err)
 			}
-			if err := mapping.compare("", decodeJSON(t, e.Got), decodeJSON(t, got)); err != nil {
-				t.Errorf("%v\nwas %snow %s", err, text, got)
+			err = mapping.compareEvents(t, e, got)
+			if b, listed := breaks[line]; listed && err != nil {
+				delete(breaks, line)
+				err = mapping.compareEvents(t, mapping.decode(t, string(b.Now)), got)
 			}
+			if err != nil {
+				t.Errorf("line %d: %v\nwas %snow %s", line, err, text, got.Got)
+			}
+		}
+	}
+	for line, b := range breaks {
+		t.Errorf("line %d: the break %q is listed, but does not occur", line, b.Changelog)
+	}
+}
+
+// receive returns the status and headers of the response if head is true, and otherwise its next line.
+func (c *replayedRequest) receive(head bool) (recordedEvent, error) {
+	if head {
+		resp := <-c.resp
+		if resp == nil {
+			return recordedEvent{}, errors.New("no response")
+		}
+		c.lines = bufio.NewReader(resp.Body)
+		return recordedEvent{Status: resp.StatusCode, Header: resp.Header}, nil
+	}
+	for {
+		line, err := c.lines.ReadBytes('\n')
+		if len(line) == 0 {
+			return recordedEvent{}, err
+		}
+		if !bytes.Contains(line, []byte(`"event":"keepalive"`)) { // keepalives can arrive at any time
+			return recordedEvent{Got: line}, nil
 		}
 	}
 }
@@ -79,7 +99,7 @@ func processStartRequest(ctx context.Context, t *testing.T, n *testcluster.Node,
 	}
 	maps.Copy(req.Header, e.Header)
 	go func() {
-		resp, err := http.DefaultTransport.RoundTrip(req)
+		resp, err := transportTo(n, e.Admin).RoundTrip(req)
 		if err != nil {
 			t.Logf("%s: %v", e.Ask, err)
 		}
@@ -98,26 +118,70 @@ func decodeJSON(t *testing.T, text []byte) (v any) {
 }
 
 // idMapping maps recorded tokens and IDs to their counterparts in the current run.
-type idMapping struct{ ids map[string]string }
+type idMapping struct {
+	ids      map[string]string
+	eventIDs map[string]string // separate, because they are too short to be replaced in a text
+}
 
-func (m *idMapping) replace(text string) string {
+// decode parses a line of a recording, and replaces the tokens and IDs that the current run has already generated.
+func (m *idMapping) decode(t *testing.T, text string) (e recordedEvent) {
 	for recorded, now := range m.ids {
 		text = strings.ReplaceAll(text, recorded, now)
 	}
-	return text
+	if err := json.Unmarshal([]byte(text), &e); err != nil {
+		t.Fatal(err)
+	}
+	if id, known := m.eventIDs[e.Header.Get("Last-Event-ID")]; known {
+		e.Header.Set("Last-Event-ID", id)
+	}
+	return e
 }
 
-// These fields differ between runs. The cluster generates those in generatedFields, and clients send them back.
+// compareEvents compares a status with its headers, or a line of a response.
+func (m *idMapping) compareEvents(t *testing.T, recorded, actual recordedEvent) error {
+	if recorded.Status != actual.Status {
+		return fmt.Errorf("the status is %d now, and was %d", actual.Status, recorded.Status)
+	}
+	for name := range recorded.Header {
+		was, is := recorded.Header.Get(name), actual.Header.Get(name)
+		if is == "" || name == "Content-Type" && is != was {
+			return fmt.Errorf("the header %s is %q now, and was %q", name, is, was)
+		}
+	}
+	if recorded.Got == nil {
+		return nil
+	}
+	return m.compare("", decodeJSON(t, recorded.Got), decodeJSON(t, actual.Got))
+}
+
+// These fields differ between runs, and are given by the end of their path. The cluster generates those in
+// generatedFields, and clients send them back. Of those in varyingFields, only the type is compared.
 var (
-	generatedFields = []string{"token", "version", "lease"}
-	varyingFields   = []string{"title", "detail", "index", "holds"}
+	generatedFields = []string{".token", ".version", ".lease"}
+	varyingFields   = []string{
+		".title", ".detail", ".health.message", ".health.notes", // text for humans
+		"_ms", "_at", ".at", "_since", ".retry_after", ".holds", // times
+		"index", ".term", ".feature_level", // counters
+		".node.id", ".node.version", ".node.data_dir", ".members.id", ".members.version", ".raft_leader.id", ".address",
+	}
 )
 
-// compare returns an error unless the actual response contains everything in the recorded one.
-func (m *idMapping) compare(key string, recorded, actual any) error {
-	if slices.Contains(varyingFields, key) || strings.HasSuffix(key, "_ms") || strings.HasSuffix(key, "_at") {
+func hasAnySuffix(path string, suffixes []string) bool {
+	return slices.ContainsFunc(suffixes, func(suffix string) bool { return strings.HasSuffix(path, suffix) })
+}
+
+// compare returns an error unless the actual value contains everything in the recorded one. path consists of the names
+// of the enclosing fields, each after a dot.
+func (m *idMapping) compare(path string, recorded, actual any) error {
+	if was, isText := recorded.(string); isText && path == ".id" { // of an event or the cluster; opaque in both cases
+		if m.eventIDs[was], _ = actual.(string); m.eventIDs[was] == "" {
+			return fmt.Errorf("%s is %v now, and was %s", path, actual, was)
+		}
+		return nil
+	}
+	if hasAnySuffix(path, varyingFields) && !strings.HasSuffix(path, ".ttl_ms") {
 		if fmt.Sprintf("%T", recorded) != fmt.Sprintf("%T", actual) {
-			return fmt.Errorf("%s is %v now, and was %v", key, actual, recorded)
+			return fmt.Errorf("%s is %v now, and was %v", path, actual, recorded)
 		}
 		return nil
 	}
@@ -125,7 +189,7 @@ func (m *idMapping) compare(key string, recorded, actual any) error {
 	case map[string]any:
 		fields, _ := actual.(map[string]any)
 		for name, value := range r {
-			if err := m.compare(name, value, fields[name]); err != nil {
+			if err := m.compare(path+"."+name, value, fields[name]); err != nil {
 				return err
 			}
 		}
@@ -133,10 +197,10 @@ func (m *idMapping) compare(key string, recorded, actual any) error {
 	case []any:
 		list, _ := actual.([]any)
 		if len(list) != len(r) {
-			return fmt.Errorf("%s has %d elements now, and had %d", key, len(list), len(r))
+			return fmt.Errorf("%s has %d elements now, and had %d", path, len(list), len(r))
 		}
 		for i, value := range r {
-			if err := m.compare(key, value, list[i]); err != nil {
+			if err := m.compare(path, value, list[i]); err != nil {
 				return err
 			}
 		}
@@ -148,11 +212,11 @@ func (m *idMapping) compare(key string, recorded, actual any) error {
 	}
 	for _, known := range m.ids {
 		if known == was || known == is {
-			return fmt.Errorf("%s is %s now, and was the same as an earlier %s", key, is, was)
+			return fmt.Errorf("%s is %s now, and was the same as an earlier %s", path, is, was)
 		}
 	}
-	if !slices.Contains(generatedFields, key) || actual == nil || len(was) < 10 {
-		return fmt.Errorf("%s is %s now, and was %s", key, is, was)
+	if !hasAnySuffix(path, generatedFields) || actual == nil || len(was) < 10 {
+		return fmt.Errorf("%s is %s now, and was %s", path, is, was)
 	}
 	m.ids[was] = is
 	return nil

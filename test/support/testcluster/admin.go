@@ -20,17 +20,20 @@ func (n *Node) AdminRequest(method, path string, pairs ...string) Response {
 		a.Err = err
 		return a
 	}
-	socket := &http.Transport{
+	a.roundTrip(&http.Client{Transport: newValidatingTransport(n.t, n.AdminTransport())}, req)
+	a.resend = func(string) Response { return n.AdminRequest(method, path, pairs...) }
+	return a
+}
+
+// AdminTransport returns a transport that sends every request to the node's admin socket.
+func (n *Node) AdminTransport() http.RoundTripper {
+	return &http.Transport{
 		DisableKeepAlives: true,
-		DialContext: func(ctx context.Context, _, _ string) (net.Conn,
-			error) {
+		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 			var d net.Dialer
 			return d.DialContext(ctx, "unix", filepath.Join(n.Dir, "admin.sock"))
 		},
 	}
-	a.roundTrip(&http.Client{Transport: newValidatingTransport(n.t, socket)}, req)
-	a.resend = func(string) Response { return n.AdminRequest(method, path, pairs...) }
-	return a
 }
 
 // WithAPIAddr returns a copy of the node that sends API requests to addr. Use the copy only for requests.
