@@ -46,18 +46,36 @@ type lockFlags struct {
 
 func (l *lockFlags) lockPath() string { return "/v1/locks/" + url.PathEscape(l.Name) }
 
-// renewAndPrintToken restarts the TTL and prints the fencing token.
-func (l *lockFlags) renewAndPrintToken(ctx context.Context, inv *invocation, cl *client.Client, id string) error {
+// renew restarts the TTL and returns the fencing token.
+func (l *lockFlags) renew(ctx context.Context, cl *client.Client, id string) (token uint64, err error) {
 	var grant api.LockGrant
 	sentAt := time.Now()
 	if err := cl.Do(ctx, http.MethodPut, l.lockPath(), url.Values{"lease": {id}}, &grant); err != nil {
-		return err
+		return 0, err
 	}
 	if time.Since(sentAt) >= grant.ValidFor.Duration() {
-		return fmt.Errorf("the renewal took so long that the lock may have expired since; %w", client.ErrOutcomeUnknown)
+		return 0, fmt.Errorf("the renewal took so long that the lock may have expired since; %w", client.ErrOutcomeUnknown)
 	}
-	inv.out.printLine("%d", grant.Token)
-	return nil
+	return grant.Token, nil
+}
+
+// renewLeaseFile renews the lease in the file and returns its fencing token. It never acquires the lock, so success means
+// that the lock has been held without interruption. consequence is added to the error of the request.
+func (l *lockFlags) renewLeaseFile(ctx context.Context, inv *invocation, consequence string) (token uint64, err error) {
+	cl, err := l.newClient(inv, client.WithRetryTimeout(lockRetryTimeout))
+	if err != nil {
+		return 0, err
+	}
+	id, releasing, err := readLeaseFile(l.File, l.Name)
+	if err != nil {
+		return 0, err
+	}
+	if releasing {
+		return 0, &exitError{code: ExitLockLost,
+			message: "an earlier release may still take effect; stop the work, and repeat `sidelock lock release`"}
+	}
+	token, err = l.renew(ctx, cl, id)
+	return token, l.explainError(inv, err, consequence)
 }
 
 // acquireLockCommand implements `sidelock lock acquire NAME`.
@@ -150,32 +168,30 @@ func (a *acquireLockCommand) acquire(ctx context.Context, progress *progressRepo
 		}
 		return a.acquire(ctx, progress, max(0, time.Until(deadline)).Truncate(time.Millisecond))
 	}
+	var token uint64
 	if err == nil {
-		err = a.renewAndPrintToken(ctx, inv, cl, id) // the grant's validity may have elapsed in the queue
+		token, err = a.renew(ctx, cl, id) // the grant's validity may have elapsed in the queue
 	} else if !errors.Is(err, client.ErrOutcomeUnknown) && !errors.Is(err, client.ErrUnexpectedResponse) {
 		return a.explainError(inv, errors.Join(err, os.Remove(a.File)), "the lock was not acquired")
 	}
-	return a.explainError(inv, err, "do not start the work, and run `sidelock lock release` with the same file")
+	if err != nil {
+		return a.explainError(inv, err, "do not start the work, and run `sidelock lock release` with the same file")
+	}
+	inv.out.printLine("%d", token)
+	return nil
 }
 
 // renewLockCommand implements `sidelock lock renew NAME`.
 type renewLockCommand struct{ lockFlags }
 
-// Run renews the lease. It never acquires the lock, so success means that the lock has been held without interruption.
+// Run renews the lease, and prints its fencing token.
 func (r *renewLockCommand) Run(ctx context.Context, inv *invocation) error {
-	cl, err := r.newClient(inv, client.WithRetryTimeout(lockRetryTimeout))
+	token, err := r.renewLeaseFile(ctx, inv, "do not continue the work")
 	if err != nil {
 		return err
 	}
-	id, releasing, err := readLeaseFile(r.File, r.Name)
-	if err != nil {
-		return err
-	}
-	if releasing {
-		return &exitError{code: ExitLockLost,
-			message: "an earlier release may still take effect; stop the work, and repeat `sidelock lock release`"}
-	}
-	return r.explainError(inv, r.renewAndPrintToken(ctx, inv, cl, id), "do not continue the work")
+	inv.out.printLine("%d", token)
+	return nil
 }
 
 // releaseLockCommand implements `sidelock lock release NAME`.

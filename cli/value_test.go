@@ -91,6 +91,27 @@ func TestValue_UnderLock_UsesEnclosingToken(t *testing.T) {
 	v.wantOutput("row 5", "get", "import")
 }
 
+func TestValue_HeldLockWithoutToken_SaysWhatToPass(t *testing.T) {
+	t.Parallel()
+	v := newValueFixture(t)
+	l, err := v.Client().Lock(t.Context(), "import", client.LockOptions{TTL: longTTL})
+	if err != nil {
+		t.Fatal(err)
+	}
+	v.wantOutput("", "set", "import", "900", "--token", formatToken(l.Token()))
+	for _, write := range [][]string{{"set", "import", "3"}, {"delete", "import"}} {
+		_, stderr := v.run("", ExitLockHeld, write...)
+		mustContain(t, stderr, "nothing was written", "--token", "--lease-file")
+		v.run("", ExitFailed, append(write, "--lease-file", "missing")...)
+		v.run("", ExitUsage, append(write, "--lease-file", "lease", "--token", "1")...)
+	}
+	v.wantOutput("900", "get", "import")
+	if err := l.Release(t.Context()); err != nil {
+		t.Error(err)
+	}
+	v.wantOutput("", "set", "import", "3")
+}
+
 func TestValue_Set_RejectsEmptyOversizedOrChanged(t *testing.T) {
 	t.Parallel()
 	v := newValueFixture(t)

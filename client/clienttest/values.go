@@ -82,7 +82,7 @@ func (s *Sidecar) handleWriteValue(w http.ResponseWriter, r *http.Request) {
 	})
 }
 
-// checkWritePreconditions rejects a write whose token or version is not current.
+// checkWritePreconditions rejects a write whose token or version is not current, or that needs a token.
 func (cl *cluster) checkWritePreconditions(name, token, version string) *api.Problem {
 	writer := slices.IndexFunc(cl.claims, func(p *claim) bool {
 		return p.includesResource(name) && p.token != 0 && strconv.FormatUint(p.token, 10) == token
@@ -93,6 +93,11 @@ func (cl *cluster) checkWritePreconditions(name, token, version string) *api.Pro
 	}
 	if token != "" && writer < 0 || stale.Reason != "" {
 		return stale
+	}
+	if token == "" && slices.ContainsFunc(cl.claims, func(p *claim) bool {
+		return p.includesResource(name) && p.token != 0 && p.endReason == ""
+	}) {
+		return newProblem(http.StatusConflict, api.CodeTokenRequired, "")
 	}
 	prob := newProblem(http.StatusPreconditionFailed, api.CodeVersionMismatch, "")
 	if v := cl.values[name]; v != nil {

@@ -62,6 +62,9 @@ func rejectionDetailMessage(r *lease.Result) string {
 			"check that the schedule and its time zone are those of the scheduler"
 	case lease.DetailUnknownRound:
 		return "this lock has no such round to rerun; GET the lock for the name of its latest round"
+	case lease.DetailValueHeld:
+		return "request was not applied: a lock or election with this name is held, and only a holder may change its " +
+			"value; pass the token of your grant, or wait until the name is free"
 	case lease.DetailValueDeleted:
 		return fmt.Sprintf("the value was deleted during this grant, so this write was rejected as a possible "+
 			"delayed duplicate; to write a new value, pass version=%d", r.ValueVersion)

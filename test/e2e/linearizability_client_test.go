@@ -87,7 +87,7 @@ func (v *lockView) update(name string, req linearizability.Request, resp lineari
 			v.lease = "" // further renewals would keep the lease from expiring
 		}
 	case linearizability.Get, linearizability.Put, linearizability.Delete:
-		if resp.Code != api.CodeStaleToken {
+		if resp.Code != api.CodeStaleToken && resp.Code != api.CodeTokenRequired {
 			v.version = resp.Version
 		}
 	}

@@ -466,7 +466,7 @@ func TestDetail_LockHasValue_ShowsVersionAndSize(t *testing.T) {
 	n.Put("/v1/values/import", "value", "row 4 of 9", "token", strconv.FormatUint(held.Body.Token, 10)).Want(t, 200)
 	p.awaitText("#detail", "Stored value: 10 bytes, version ", "value stored web-0")
 	p.awaitCondition("!document.body.textContent.includes('row 4 of 9')")
-	n.Delete("/v1/values/import").Want(t, 200)
+	n.Delete("/v1/values/import", "token", strconv.FormatUint(held.Body.Token, 10)).Want(t, 200)
 	p.awaitText("#detail", "value deleted")
 	p.awaitCondition("!document.querySelector('#detail').textContent.includes('Stored value')")
 }

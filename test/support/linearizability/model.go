@@ -180,6 +180,9 @@ func (s *lockState) write(req *Request, resp *Response) bool {
 	if req.Token != 0 && (!s.hasValidHolder() || !s.token.observe(req.Token)) {
 		return false
 	}
+	if req.Token == 0 && s.hasValidHolder() {
+		return resp.Code == api.CodeTokenRequired
+	}
 	if resp.Code != "" {
 		return resp.Code == api.CodeVersionMismatch && req.IfVersion != nil && *req.IfVersion != resp.Version &&
 			s.hasVersion(resp.Version, req)

@@ -157,8 +157,17 @@ func TestCheck_ResurrectedValue_IsRejected(t *testing.T) {
 			getMissing(), get("x", 3)},
 		"write with the deleted version": {inOrder(put("x", 1), del()),
 			put("y", 0).ifVersion(1).fails(api.CodeVersionMismatch), put("y", 3).ifVersion(1)},
-		"holder's write with the deleted version": {inOrder(acquire("a", 1), put("x", 2), del()),
+		"holder's write with the deleted version": {inOrder(acquire("a", 1), put("x", 2).withToken(1), del().withToken(1)),
 			put("y", 3).withToken(1).ifVersion(2).fails(api.CodeVersionMismatch), put("y", 4).withToken(1).ifVersion(2)},
+	})
+}
+
+func TestCheck_WriteWithoutToken_NeedsFreeLock(t *testing.T) {
+	rejected := put("x", 0).fails(api.CodeTokenRequired)
+	checkViolations(t, map[string]violation{
+		"write while held":    {inOrder(acquire("a", 1)), rejected, put("x", 2)},
+		"deletion while held": {inOrder(acquire("a", 1)), del().fails(api.CodeTokenRequired), del()},
+		"rejected while free": {inOrder(acquire("a", 1), release("a")), put("x", 2), rejected},
 	})
 }
 
@@ -204,8 +213,9 @@ func TestCheck_AcquireFailsWithLeaseEnded_CountsAsGrant(t *testing.T) {
 
 // This test covers state.missingValueHasVersion.
 func TestCheck_ConditionOnMissingValue_DependsOnToken(t *testing.T) {
-	deleted := inOrder(acquire("a", 1), put("x", 2), del())
-	regranted := append(slices.Clone(deleted), release("a"), acquire("b", 4))
+	deleted := inOrder(acquire("a", 1), put("x", 2).withToken(1), del().withToken(1))
+	released := append(slices.Clone(deleted), release("a"))
+	regranted := append(slices.Clone(released), acquire("b", 4))
 	create, changed := put("y", 5).ifVersion(0), put("y", 3).ifVersion(0).fails(api.CodeVersionMismatch)
 	for name, c := range map[string]struct {
 		prefix, ops []Operation
@@ -217,8 +227,8 @@ func TestCheck_ConditionOnMissingValue_DependsOnToken(t *testing.T) {
 		"token, deleted twice":             {deleted, []Operation{changed.withToken(1), del().withToken(1), create.withToken(1).ifVersion(4)}, nil},
 		"token, another version":           {deleted, []Operation{changed.withToken(1), create.withToken(1).ifVersion(4)}, ErrNotLinearizable},
 		"token, deletion before the grant": {regranted, []Operation{create.withToken(4).ifVersion(3)}, ErrNotLinearizable},
-		"no token, version 0 succeeds":     {deleted, []Operation{create}, nil},
-		"no token, version 0 fails":        {deleted, []Operation{changed}, ErrNotLinearizable},
+		"no token, version 0 succeeds":     {released, []Operation{create}, nil},
+		"no token, version 0 fails":        {released, []Operation{changed}, ErrNotLinearizable},
 	} {
 		if err := Check(inOrder(slices.Concat(c.prefix, c.ops)...), time.Minute); !errors.Is(err, c.want) {
 			t.Errorf("%s: got %v, want %v", name, err, c.want)
