@@ -94,6 +94,9 @@ func (s *commandExecutor) keepLeaseAlive(req *Renewal) RenewalResult {
 	if req.DeferPickup && cl.state() == ClaimHolding {
 		return RenewalResult{State: ClaimWaiting, GrantOffered: true}
 	}
+	if cl.deadlineWithheld && cl.state() == ClaimHolding { // the campaign picks up its grant by repeating its command
+		return RenewalResult{State: ClaimHolding, Token: cl.token, RemainingTTL: r.deadline.Sub(s.clock)}
+	}
 	if req.IsHold && cl.state() == ClaimHolding && !cl.grantReportedTo(req.AcquireAttemptID) {
 		cl.markGrantReported(req.AcquireAttemptID, true)
 		s.claims.Set(cl.id, cl)

@@ -64,6 +64,27 @@ func TestWaitingCampaign_WaitEnds_StaysStandbyWithFullTTL(t *testing.T) {
 	}
 }
 
+// The cluster is left with this lease if the sidecar crashes.
+func TestWaitingCampaign_BeforeFirstResponse_HasWaiterTTL(t *testing.T) {
+	withSidecar(t, func(t *testing.T, g *fakeCluster, s *Sidecar) {
+		_, standby := electElsewhere(g)
+		standby.TTL = time.Hour
+		for _, after := range []time.Duration{time.Millisecond, time.Minute} {
+			time.AfterFunc(after, func() {
+				g.mu.Lock()
+				defer g.mu.Unlock()
+				got := g.state.Query(lease.Query{Type: lease.QueryLease, Lease: standby.Lease})
+				if got.Lease == nil || got.Lease.RemainingTTL > lease.WaiterTTL {
+					t.Errorf("after %v: got the lease %+v, want one that lasts at most %v", after, got.Lease, lease.WaiterTTL)
+				}
+			})
+		}
+		if out, err := s.Acquire(t.Context(), standby, 2*time.Minute); err != nil || out.RemainingTTL != time.Hour {
+			t.Errorf("got %+v, %v; want a standby with its full TTL", out, err)
+		}
+	})
+}
+
 func TestWaitingCampaign_CallerLeaves_KeepsTTLOnlyAfterEarlierResponse(t *testing.T) {
 	for name, c := range map[string]struct {
 		cause            error

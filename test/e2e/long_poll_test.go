@@ -151,6 +151,29 @@ func TestLongPoll_WaitingCampaign_LeadsOrStaysStandby(t *testing.T) {
 	other.Head("/health/leader/chief").Want(t, 503)
 }
 
+// The client of the first request has received no lease ID, so nobody could resign that candidate.
+func TestLongPoll_WaitingCampaignsNodeCrashes_RetryIsElected(t *testing.T) {
+	parallel(t)
+	g := testcluster.Start(t, 1)
+	n, path := g.Nodes[0], "/v1/elections/mail"
+	first := n.Post(path, "owner", "web-0", "ttl", "1h").Want(t, 201).Body
+	n.DoAsync("POST", path, "owner", "web-1", "ttl", "1h", "wait", "5m")
+	testcluster.Eventually(t, testenv.Timeout, "the standby", func() error {
+		if a := n.Get(path); len(a.Body.Standbys) != 1 {
+			return fmt.Errorf("%s", a)
+		}
+		return nil
+	})
+	n.Kill()
+	n.Start()
+	g.AwaitReady()
+	n.Delete(path, "lease", first.Lease).Want(t, 200)
+	retry := n.DoAsync("POST", path, "owner", "web-1-retry", "ttl", "1h", "wait", "5m")
+	if a := awaitResponse(t, "the retry", retry).Want(t, 201); a.Body.State != "leading" {
+		t.Errorf("the retry did not lead: %s", a)
+	}
+}
+
 // longPollResult is what a client observed while long-polling a lock through one sidecar after another.
 type longPollResult struct {
 	owners []string // of the holders seen, in order
