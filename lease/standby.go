@@ -12,3 +12,19 @@ package lease
 func (c *Acquire) withholdsDeadline() bool {
 	return c.Kind == KindElection && c.SpecifiedFields&FieldWait != 0 && !c.IsHold && !c.Lease.IsExplicit()
 }
+
+// recordCandidateRenewal records that the client has renewed a candidacy with a request of its own, which reports a
+// deadline.
+func (s *stateWriter) recordCandidateRenewal(cl *claim) {
+	standbyRenewed := cl.standbyRenewed || s.featureLevel >= Level2 && cl.state() == ClaimWaiting
+	if !cl.campaignRenewed || cl.deadlineWithheld || cl.standbyRenewed != standbyRenewed {
+		cl.campaignRenewed, cl.deadlineWithheld, cl.standbyRenewed = true, false, standbyRenewed
+		s.claims.Set(cl.id, *cl)
+	}
+}
+
+// isRenewedStandby reports whether a client may rely on the deadline of a renewal that it made as a standby. A late
+// Disconnect of its campaign must not remove the candidate then, even if it has been elected since.
+func (s *stateReader) isRenewedStandby(r *leaseRecord, cl *claim) bool {
+	return cl.standbyRenewed && r.protectedDeadline() > s.clock
+}
