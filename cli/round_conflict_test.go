@@ -65,3 +65,10 @@ func TestRound_DoneByOtherJob_IsNotReportedAsDone(t *testing.T) {
 		}
 	}
 }
+
+func TestDescribeRoundConflict_OlderRound_PointsToTheClock(t *testing.T) {
+	r := &runCommand{}
+	r.round.Name, r.round.schedule = "2027-01-05T03:00", "* * * * *"
+	latest := &api.Round{Name: "2027-01-05T03:17", Schedule: r.round.schedule, Owner: "web-1:7"}
+	mustContain(t, r.describeRoundConflict(latest, nil), "web-1", latest.Name, "clock", "sidelock jobs forget")
+}

@@ -60,6 +60,9 @@ func rejectionDetailMessage(r *lease.Result) string {
 	case lease.DetailRoundRepeated:
 		return "this host has already started this round, and retry_window has passed; " +
 			"check that the schedule and its time zone are those of the scheduler"
+	case lease.DetailRoundForgotten:
+		return fmt.Sprintf("this round is older than the %d that the lock remembers, so it may have run already; check this "+
+			"host's clock, or run `sidelock jobs forget` if those rounds came from a clock that was ahead", lease.MaxRetainedRounds)
 	case lease.DetailUnknownRound:
 		return "this lock has no such round to rerun; GET the lock for the name of its latest round"
 	case lease.DetailValueHeld:

@@ -12,6 +12,9 @@ const MaxRetained = 16
 type History struct {
 	Latest  Round     // the round whose attempt finished most recently
 	Earlier []Outcome // oldest first
+	// Positions are those of the last earlier rounds that had a schedule, oldest first. Backups and feature level 1 have
+	// none, so some may be missing.
+	Positions []Position
 }
 
 // NextAttempt describes the attempt that a grant for req starts. last is the lock's latest finished round, and startedAt
@@ -88,7 +91,7 @@ func (h History) withLatest(round Round) History {
 	case h.Latest.isSupersededBy(&round.Request):
 		return History{Latest: round}
 	case h.Latest.Name == "", h.Latest.Name == round.Name:
-		return History{Latest: round, Earlier: h.Earlier}
+		return History{Latest: round, Earlier: h.Earlier, Positions: h.Positions}
 	}
 	earlier := slices.Clone(h.Earlier)
 	if i := indexOfRound(earlier, HashName(round.Name)); i >= 0 { // a restore added the round while it was running
@@ -97,7 +100,7 @@ func (h History) withLatest(round Round) History {
 	if len(earlier) >= MaxRetained-1 { // it can be greater after a restore
 		earlier = earlier[1:]
 	}
-	return History{Latest: round, Earlier: append(earlier, h.Latest.outcome())}
+	return History{Latest: round, Earlier: append(earlier, h.Latest.outcome()), Positions: h.positionsWithLatest()}
 }
 
 // finalStateOf returns the final state of the requested round. If the round is unknown or has attempts left, it returns

@@ -1,8 +1,8 @@
 // Package rounds decides whether a recurring job may run. Its functions are pure: they modify neither their receivers nor
 // their arguments, and are safe for concurrent use. Package lease stores their results.
 //
-// A round is one occurrence of a recurring job, such as tonight's backup. A request identifies its round by a name,
-// which is only compared for equality. Each grant of the lock for that round is one attempt at it. The lock can be
+// A round is one occurrence of a recurring job, such as tonight's backup. A request identifies its round by a name.
+// Each grant of the lock for that round is one attempt at it. The lock can be
 // granted again for the same round until an attempt succeeds or the request's maximum number of attempts is reached.
 package rounds
 
