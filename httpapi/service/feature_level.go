@@ -6,7 +6,7 @@ import (
 )
 
 // RequiredFeatureLevel maps the name of a parameter or operation to the cluster feature level that it requires. Names
-// that are not listed have existed since the first release. It must not be modified while requests are served.
+// that are not listed have existed since level 1. It must not be modified while requests are served.
 var RequiredFeatureLevel = map[string]lease.FeatureLevel{}
 
 // NeedsHigherFeatureLevel reports whether older nodes in the cluster would not understand the named parameter or
