@@ -19,14 +19,18 @@ import (
 type emptyReplica struct{}
 
 func (emptyReplica) Snapshot(read func()) lease.Snapshot { read(); return lease.New().Snapshot() }
+func (emptyReplica) ClusterID() string                   { return "c-1" }
 func (emptyReplica) LastCaughtUp() time.Time             { return time.Now() }
 func (emptyReplica) Down() <-chan struct{}               { return nil }
 
 // nodeWithFeed returns a node that has an empty state and a real event feed.
 func nodeWithFeed() *fakeNode {
 	node := newFakeNode()
-	node.subscribe = func(_ context.Context, after *events.ID, f events.Filter) (events.Subscription, error) {
-		return node.feed.Subscribe(emptyReplica{}, after, f), nil
+	node.subscribe = func(_ context.Context, after *events.PublicID, f events.Filter) (events.Subscription, error) {
+		if after == nil {
+			return node.feed.Subscribe(emptyReplica{}, nil, f), nil
+		}
+		return node.feed.Subscribe(emptyReplica{}, &after.ID, f), nil
 	}
 	return node
 }

@@ -25,7 +25,7 @@ func newProxyNode(dial func(ctx context.Context, member string) (net.Conn, error
 	n := newFakeNode()
 	n.status.MembershipRole = raftnode.Proxy
 	n.members, n.dial = members, dial
-	n.subscribe = func(context.Context, *events.ID, events.Filter) (events.Subscription, error) {
+	n.subscribe = func(context.Context, *events.PublicID, events.Filter) (events.Subscription, error) {
 		return nil, raftnode.ErrNoReplica
 	}
 	return n
@@ -59,13 +59,13 @@ func getEvents(n *fakeNode, header ...string) *httptest.ResponseRecorder {
 func TestEvents_Proxy_RespondsLikeMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, accept := range []string{"*/*", "text/event-stream"} {
-			var after atomic.Pointer[events.ID]
+			var after atomic.Pointer[events.PublicID]
 			event := events.Event{ID: events.ID{Index: 915, Ordinal: 1},
 				Event: lease.Event{Type: lease.EventGranted, Kind: lease.KindLock, Name: "a", Owner: "o", Token: 5}}
 			member := nodeWithDeliveries(events.Delivery{Snapshot: snapshotWithLocks(t, 3000), Position: events.ID{Index: 914}},
 				events.Delivery{Events: []events.Event{event}})
 			inner := member.subscribe
-			member.subscribe = func(ctx context.Context, id *events.ID, f events.Filter) (events.Subscription, error) {
+			member.subscribe = func(ctx context.Context, id *events.PublicID, f events.Filter) (events.Subscription, error) {
 				after.Store(id)
 				return inner(ctx, id, f)
 			}
@@ -122,7 +122,7 @@ func withSimulatedProxy(t *testing.T, sub func() events.Subscription,
 			t.Fatal(err)
 		}
 		member := newFakeNode()
-		member.subscribe = func(context.Context, *events.ID, events.Filter) (events.Subscription, error) {
+		member.subscribe = func(context.Context, *events.PublicID, events.Filter) (events.Subscription, error) {
 			return sub(), nil
 		}
 		s := httpapi.NewServer(httpapi.New(httpapi.Config{Node: member}).UpstreamEventsHandler(), nil, nil)
@@ -203,4 +203,37 @@ func TestEvents_AllMembersUnreachable_RespondsInTime(t *testing.T) {
 			t.Errorf("the proxy still dials %d members", n)
 		}
 	})
+}
+
+// An older member would reject an ID that names a cluster, and the client would retry it forever.
+func TestEvents_Proxy_DropsIDOfOtherCluster(t *testing.T) {
+	const own, other = "913.1-3f2a9c1e", "913.1-00000000"
+	for _, c := range []struct{ query, header, want string }{
+		{"&after=913.1", "", "913.1"},
+		{"&after=" + own, "", own},
+		{"&after=" + other, own, own},
+		{"&after=" + other, "", ""},
+		{"&after=" + own, other, ""},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			member, got := nodeWithDeliveries(), "no request"
+			subscribe := member.subscribe
+			member.subscribe = func(ctx context.Context, id *events.PublicID, f events.Filter) (events.Subscription, error) {
+				if got = f.Prefix; id != nil {
+					got += id.String()
+				}
+				return subscribe(ctx, id, f)
+			}
+			proxy := proxyFor(t, member)
+			proxy.status.ClusterID = "3f2a9c1e-77b0"
+			r := formRequest("GET", "/v1/events?prefix=app/"+c.query, "")
+			if c.header != "" {
+				r.Header.Set("Last-Event-ID", c.header)
+			}
+			httpapi.New(httpapi.Config{Node: proxy}).Handler().ServeHTTP(httptest.NewRecorder(), r)
+			if got != "app/"+c.want {
+				t.Errorf("%+v: the member got %q", c, got)
+			}
+		})
+	}
 }

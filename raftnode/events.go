@@ -24,11 +24,12 @@ var ErrNoReplica = errors.New("this node has no replica of the cluster state")
 
 // Subscribe returns a subscription to the events that follow the given position. If the position is nil, the
 // subscription starts with a snapshot of the current state. It also starts with a snapshot if some of the requested
-// events are no longer buffered. The context applies only to this call, not to the subscription.
+// events are no longer buffered, or if the position may come from another cluster. The context applies only to this
+// call, not to the subscription.
 //
 // The error is an *Error or ErrNoReplica. In the latter case, the caller can subscribe through a member instead;
 // see [Node.EventUpstreams].
-func (n *Node) Subscribe(ctx context.Context, after *events.ID, f events.Filter) (events.Subscription, error) {
+func (n *Node) Subscribe(ctx context.Context, after *events.PublicID, f events.Filter) (events.Subscription, error) {
 	if err := n.requireJoined(); err != nil {
 		return nil, err
 	}
@@ -36,12 +37,17 @@ func (n *Node) Subscribe(ctx context.Context, after *events.ID, f events.Filter)
 	if inst == nil || !n.hasLocalEvents() {
 		return nil, ErrNoReplica
 	}
-	if after != nil {
-		if err := n.awaitEventPosition(ctx, *after); err != nil {
-			return nil, err
-		}
+	r := memberReplica{n.replica, inst, n.self.ClusterID()}
+	if after == nil || after.NamesOtherCluster(r.clusterID) {
+		return n.eventFeed.Subscribe(r, nil, f), nil
 	}
-	return n.eventFeed.Subscribe(memberReplica{n.replica, inst}, after, f), nil
+	if err := n.awaitEventPosition(ctx, after.ID); err != nil {
+		return nil, err
+	}
+	if !after.IsResumableIn(r.clusterID, n.FeatureLevel()) { // after the wait, during which the level may have risen
+		return n.eventFeed.Subscribe(r, nil, f), nil
+	}
+	return n.eventFeed.Subscribe(r, &after.ID, f), nil
 }
 
 // MaxEventStaleness is how stale a replica may be to serve events. Subscribers would mistake the silence of a node that
@@ -90,9 +96,12 @@ func (n *Node) awaitEventPosition(ctx context.Context, id events.ID) error {
 type memberReplica struct {
 	*replica.Replica
 	raftInstance *replica.Instance
+	clusterID    string
 }
 
 var _ events.Replica = memberReplica{}
+
+func (r memberReplica) ClusterID() string { return r.clusterID }
 
 func (r memberReplica) Snapshot(read func()) lease.Snapshot { return r.CopyState(read) }
 
@@ -125,19 +134,23 @@ func (n *Node) EventUpstreams() []string {
 }
 
 // DialEvents connects to the event server of a member. See [Node.ProxyEventListener]. Dialing and reading fail once this
-// node has been out of contact with the Raft leader for [MaxEventStaleness].
+// node has been out of contact with the Raft leader for [MaxEventStaleness]. Reading also fails once this node has
+// moved to another cluster.
 func (n *Node) DialEvents(ctx context.Context, member string) (net.Conn, error) {
 	if n.isCutOff() {
 		return nil, errCutOff
 	}
-	conn, _, err := n.peerPort.Dial(ctx, peer.KindEvents, member)
+	conn, hello, err := n.peerPort.Dial(ctx, peer.KindEvents, member)
 	if err != nil {
 		return nil, err
 	}
-	return upstreamConn{conn, n}, nil
+	return upstreamConn{conn, n, hello.ClusterID}, nil
 }
 
-var errCutOff = errors.New("this node is cut off from the Raft leader")
+var (
+	errCutOff         = errors.New("this node is cut off from the Raft leader")
+	errClusterChanged = errors.New("this node has moved to another cluster")
+)
 
 func (n *Node) isCutOff() bool {
 	respondedAt, _ := n.peers.LastPong()
@@ -148,14 +161,19 @@ func (n *Node) isCutOff() bool {
 // outbound packets are lost, the member's next keepalive still arrives, and would restart the stream's idle timeout.
 type upstreamConn struct {
 	net.Conn
-	node *Node
+	node      *Node
+	clusterID string // the member's cluster
 }
 
 func (c upstreamConn) Read(p []byte) (int, error) {
 	if c.node.isCutOff() {
 		return 0, errCutOff
 	}
-	return c.Conn.Read(p)
+	n, err := c.Conn.Read(p)
+	if c.node.self.ClusterID() != c.clusterID { // members of a replaced cluster may still be running
+		return 0, errClusterChanged
+	}
+	return n, err
 }
 
 // ProxyEventListener returns a listener for the connections that proxies open with DialEvents. The connections arrive

@@ -21,7 +21,7 @@ import (
 type eventWatcher struct {
 	cluster  *testCluster
 	rng      *rand.Rand
-	position *events.ID
+	position *events.PublicID
 	spans    []eventSpan
 	stats    map[string]int // counts reconnects and snapshots
 }
@@ -46,10 +46,11 @@ func (w *eventWatcher) run(until time.Time) {
 		for err == nil {
 			var d events.Delivery
 			if d, err = sub.Next(ctx); err == nil {
+				w.position = new(sub.PublicID(d.Position))
 				w.recordDelivery(d)
 			} else if errors.Is(err, context.DeadlineExceeded) && len(w.spans) > 0 {
 				at := sub.Position()
-				w.position = &at
+				w.position = new(sub.PublicID(at))
 				w.spans[len(w.spans)-1].to = at
 			}
 		}
@@ -64,8 +65,6 @@ func (w *eventWatcher) run(until time.Time) {
 }
 
 func (w *eventWatcher) recordDelivery(d events.Delivery) {
-	id := d.Position
-	w.position = &id
 	if d.Snapshot != nil {
 		w.stats["state"]++
 		w.spans = append(w.spans, eventSpan{state: d.Snapshot, from: d.Position, to: d.Position})
@@ -177,12 +176,23 @@ func TestSubscribe_ForeignPosition_StartsWithSnapshot(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
 		tc.mustAcquire(tc.hosts[0], lockCommand("l", "holder", time.Hour, 1))
 		for _, h := range tc.hosts {
-			sub, err := h.runningNode().Subscribe(timeoutCtx(5*time.Second), &events.ID{Index: 1 << 40, Ordinal: 1}, events.Filter{})
-			if err != nil {
-				t.Fatal(err)
-			}
-			if d, err := sub.Next(timeoutCtx(time.Second)); err != nil || d.Snapshot == nil {
-				t.Errorf("%s: %+v %v", h.name, d, err)
+			n := h.runningNode()
+			tag, start, future := n.self.ClusterID()[:8], events.ID{Index: 1}, events.ID{Index: 1 << 40, Ordinal: 1}
+			for after, wantSnapshot := range map[events.PublicID]bool{
+				{ID: start, ClusterTag: tag}:        false,
+				{ID: start, ClusterTag: "ZZZZZZZZ"}: true,
+				{ID: start}:                         true,
+				{ID: future, ClusterTag: tag}:       true,
+				{ID: future}:                        true,
+			} {
+				sub, err := n.Subscribe(timeoutCtx(5*time.Second), &after, events.Filter{})
+				if err != nil {
+					t.Fatal(err)
+				}
+				if d, err := sub.Next(timeoutCtx(time.Second)); err != nil || (d.Snapshot != nil) != wantSnapshot {
+					t.Errorf("%s, after %v: %+v %v", h.name, after, d, err)
+				}
+				sub.Release()
 			}
 		}
 	})
@@ -200,10 +210,11 @@ func TestSubscribe_PartitionedBeforePosition_IsRejected(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		at := sub.Position()
-		if sub, err := h.runningNode().Subscribe(timeoutCtx(time.Second), &at, events.Filter{}); err == nil {
-			d, err := sub.Next(timeoutCtx(time.Second))
-			t.Errorf("resumed after %v at %v: %v", at, d.Position, err)
+		for _, at := range []events.PublicID{sub.PublicID(sub.Position()), {ID: sub.Position()}} {
+			if sub, err := h.runningNode().Subscribe(timeoutCtx(time.Second), &at, events.Filter{}); err == nil {
+				d, err := sub.Next(timeoutCtx(time.Second))
+				t.Errorf("resumed after %v at %v: %v", at, d.Position, err)
+			}
 		}
 	})
 }
@@ -256,15 +267,15 @@ func TestSubscription_Partition_ReportsAgeAndRejectsNewOnes(t *testing.T) {
 
 // eventsAfter returns the events of the log after a position, as "ID kind name".
 func (tc *testCluster) eventsAfter(after string) (all []string) {
-	from, _ := events.ParseID(after)
+	from, _ := events.ParsePublicID(after)
 	ordinal, index := uint32(0), uint64(0)
 	for _, e := range tc.appliedLog.replay(nil).events {
 		if e.index != index {
 			ordinal, index = 0, e.index
 		}
 		ordinal++
-		if id := (events.ID{Index: e.index, Ordinal: ordinal}); !id.Before(from) {
-			all = append(all, fmt.Sprintf("%v %v %s", id, e.Type, e.Name))
+		if id := (events.ID{Index: e.index, Ordinal: ordinal}); !id.Before(from.ID) {
+			all = append(all, fmt.Sprintf("%v %v %s", events.PublicID{ID: id, ClusterTag: from.ClusterTag}, e.Type, e.Name))
 		}
 	}
 	return all
@@ -367,6 +378,51 @@ func TestDialEvents_ProxyCutOff_FailsWithoutWaiting(t *testing.T) {
 		}
 		if _, err := n.DialEvents(timeoutCtx(time.Second), member); !errors.Is(err, errCutOff) {
 			tc.t.Errorf("DialEvents returned %v, want %v", err, errCutOff)
+		}
+	})
+}
+
+func TestDialEvents_ProxyMovesToOtherCluster_StopsReading(t *testing.T) {
+	runClusterWithProxies(t, func(tc *testCluster, proxy, _ *testHost) {
+		n := proxy.runningNode()
+		conn, err := n.DialEvents(timeoutCtx(time.Second), n.EventUpstreams()[0])
+		if err != nil {
+			tc.t.Fatal(err)
+		}
+		defer conn.Close()
+		defer n.self.SetCluster(n.self.ClusterID(), nil)
+		n.self.SetCluster("recovered", nil)
+		_ = conn.SetDeadline(time.Now())
+		if _, err := conn.Read(make([]byte, 1)); !errors.Is(err, errClusterChanged) {
+			tc.t.Errorf("Read returned %v, want %v", err, errClusterChanged)
+		}
+	})
+}
+
+func TestSubscribe_ClusterRecovered_StartsWithSnapshot(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		h := tc.leader()
+		subscribe := func(after *events.PublicID) events.Subscription {
+			sub, err := h.runningNode().Subscribe(timeoutCtx(5*time.Second), after, events.Filter{})
+			if err != nil {
+				tc.t.Fatal(err)
+			}
+			return sub
+		}
+		tc.mustAcquire(h, lockCommand("old", "a", time.Hour, 1))
+		old := subscribe(nil)
+		after := old.PublicID(old.Position())
+		for _, member := range tc.hosts {
+			member.crash()
+		}
+		h.mustRecover()
+		h.start()
+		tc.awaitRoles(20*time.Second, 1, 0, 0)
+		tc.mustAcquire(h, lockCommand("new", "b", time.Hour, 1))
+		sub := subscribe(&after)
+		id, ok := events.ParsePublicID(sub.PublicID(sub.Position()).String())
+		if !sub.NeedsSnapshot() || !ok || subscribe(&id).NeedsSnapshot() {
+			tc.t.Errorf("%v must get a snapshot, and %v must not", after, id)
 		}
 	})
 }

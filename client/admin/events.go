@@ -27,8 +27,8 @@ type Event struct {
 	api.ChangeEvent
 
 	// The following fields are set only in "state" events, which carry a snapshot. The stream starts with a snapshot.
-	// The sidecar sends another one if the reader has missed events that are no longer retained. Each snapshot replaces
-	// all earlier state.
+	// The sidecar sends another one if the reader has missed events that are no longer retained, or has reached another
+	// cluster. Each snapshot replaces all earlier state.
 	//
 	// A large snapshot is split into several events with the same Index, and More is true in all but the last. An event
 	// with a different Index starts a new snapshot.

@@ -103,5 +103,5 @@ export async function watchEvents(params, signal, onEvent) {
 
 function parseEvent(line) {
   if (!line.startsWith('{"event":"state"')) return JSON.parse(line);
-  return { event: 'state', id: /^.{17}"id":"([0-9.]+)"/.exec(line)?.[1] };
+  return { event: 'state', id: /^.{17}"id":"([^"]+)"/.exec(line)?.[1] };
 }

@@ -1,7 +1,7 @@
 // The event stream, which fills the feed and triggers polls.
 
 import { Problem, getJSON, watchEvents } from './api.js';
-import { readOptions } from './cluster.js';
+import { cluster, readOptions } from './cluster.js';
 import { describeProblem } from './format.js';
 
 const reconnectBackoff = [500, 1000, 2000, 4000]; // ms
@@ -74,5 +74,6 @@ export function createStream(feed, hooks) {
  */
 async function initialPosition(replay) {
   const { index } = await getJSON('v1/locks', { page_size: 1, ...await readOptions() });
-  return `${Math.max(0, index - replay)}.0`;
+  const tag = cluster.feature_level >= 2 ? `-${cluster.id.slice(0, 8)}` : ''; // see PublicID in raftnode/events
+  return `${Math.max(0, index - replay)}.0${tag}`;
 }

@@ -6,11 +6,10 @@
 package events
 
 import (
-	"fmt"
 	"sort"
-	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/sidelock/sidelock/internal/budget"
@@ -49,34 +48,6 @@ const (
 	readersBudget   = "event_readers"
 )
 
-// ID is the position of an event in the cluster's history. It consists of the log index of the event's entry and the
-// event's 1-based ordinal within that entry, and is the same on every node. Ordinal 0 denotes the position before all
-// events at that index.
-type ID struct {
-	Index   uint64
-	Ordinal uint32
-}
-
-// String returns "index.ordinal".
-func (id ID) String() string { return fmt.Sprintf("%d.%d", id.Index, id.Ordinal) }
-
-// ParseID parses an ID. It accepts only the canonical form that String returns.
-func ParseID(s string) (ID, bool) {
-	index, ordinal, ok := strings.Cut(s, ".")
-	i, err1 := strconv.ParseUint(index, 10, 64)
-	o, err2 := strconv.ParseUint(ordinal, 10, 32)
-	if !ok || err1 != nil || err2 != nil {
-		return ID{}, false
-	}
-	id := ID{i, uint32(o)}
-	return id, id.String() == s
-}
-
-// Before reports whether id comes before other.
-func (id ID) Before(other ID) bool {
-	return id.Index < other.Index || id.Index == other.Index && id.Ordinal < other.Ordinal
-}
-
 // Event is a state machine event together with its ID.
 type Event struct {
 	lease.Event
@@ -95,6 +66,8 @@ type Feed struct {
 	readers     *budget.Budget
 	backlogs    *budget.Budget // bytes of the events that subscribers have read ahead
 	budgetsOnce sync.Once
+
+	firstTaggedIndex atomic.Uint64 // public IDs name the cluster from this log index on; 0 if none do
 
 	mu              sync.Mutex
 	entries         eventBuffer
@@ -205,6 +178,16 @@ func (f *Feed) Reset(index uint64) {
 	f.discardedUpTo = f.appliedPosition
 	f.mu.Unlock()
 	f.updates.NotifyAll()
+}
+
+// SetFeatureLevel records the cluster's feature level after the entry at index. The form of a [PublicID] follows the
+// level before its entry, so that an event has the same ID on every node.
+func (f *Feed) SetFeatureLevel(index uint64, level lease.FeatureLevel) {
+	if level < lease.Level2 {
+		f.firstTaggedIndex.Store(0)
+	} else {
+		f.firstTaggedIndex.CompareAndSwap(0, index+1)
+	}
 }
 
 // AppliedPosition returns the position after all applied entries.

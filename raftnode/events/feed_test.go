@@ -9,20 +9,6 @@ import (
 	"github.com/sidelock/sidelock/lease"
 )
 
-func TestParseID_NonCanonicalForms_AreRejected(t *testing.T) {
-	for _, s := range []string{"0.0", "913.1", "18446744073709551615.4294967295"} {
-		if id, ok := ParseID(s); !ok || id.String() != s {
-			t.Errorf("%s: %v %v", s, id, ok)
-		}
-	}
-	for _, s := range []string{"", "5", ".", "5.", ".5", "05.1", "5.01", "-1.1", "+1.1", "5.1.1", "5.4294967296",
-		"18446744073709551616.0", " 5.1"} {
-		if id, ok := ParseID(s); ok {
-			t.Errorf("%q was read as %v", s, id)
-		}
-	}
-}
-
 func grantedEvent(name string) lease.Event {
 	return lease.Event{Type: lease.EventGranted, Kind: lease.KindLock, Name: name}
 }

@@ -39,6 +39,8 @@ func (f Filter) Matches(kind lease.ResourceKind, name string) bool {
 // Replica is the local copy of the replicated state, whose changes a feed records. It must not be used after it
 // has stopped.
 type Replica interface {
+	// ClusterID returns the ID of the cluster that the state belongs to.
+	ClusterID() string
 	// Snapshot returns a copy of the state. It calls the given function while the state is locked, so that the caller
 	// can record the feed position that matches the copy.
 	Snapshot(read func()) lease.Snapshot
@@ -75,6 +77,8 @@ type Subscription interface {
 	NeedsSnapshot() bool
 	// Position returns the position after all events that were delivered or excluded by the filter.
 	Position() ID
+	// PublicID returns the form in which clients get an event's ID or a position of this subscription.
+	PublicID(id ID) PublicID
 	// StartIndex returns the log index of the state at the time the subscription was created.
 	StartIndex() uint64
 	// Staleness returns the time since the subscriber was last known to have received all committed events.
@@ -219,6 +223,13 @@ func (s *subscription) Release() {
 func (s *subscription) NeedsSnapshot() bool { return s.needsSnapshot }
 
 func (s *subscription) Position() ID { return s.position }
+
+func (s *subscription) PublicID(id ID) PublicID {
+	if first := s.feed.firstTaggedIndex.Load(); first == 0 || id.Index < first {
+		return PublicID{ID: id}
+	}
+	return PublicID{id, clusterTag(s.replica.ClusterID())}
+}
 
 func (s *subscription) StartIndex() uint64 { return s.startIndex }
 

@@ -17,6 +17,7 @@ type fakeReplica struct {
 }
 
 func (r *fakeReplica) Snapshot(read func()) lease.Snapshot { read(); return lease.New().Snapshot() }
+func (r *fakeReplica) ClusterID() string                   { return testClusterID }
 func (r *fakeReplica) LastCaughtUp() time.Time             { return r.fresh }
 func (r *fakeReplica) Down() <-chan struct{}               { return r.down }
 
