@@ -3,6 +3,7 @@
 package e2e_test
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
@@ -19,11 +20,17 @@ import (
 // maxUpgradeOutage is the longest time for which no lock may be granted during an upgrade.
 const maxUpgradeOutage = time.Second
 
-// restartWithRelease gracefully stops a node and restarts it with another binary. It then checks that every node
-// serves requests, since each may now forward commands to a different release.
+// restartWithRelease gracefully stops a node and restarts it with another binary.
 func restartWithRelease(t *testing.T, g *testcluster.Cluster, n *testcluster.Node, program string) {
 	t.Helper()
 	stopGracefully(t, n)
+	startWithRelease(t, g, n, program)
+}
+
+// startWithRelease starts a node with another binary. It then checks that every node serves requests, since each may now
+// forward commands to a different release.
+func startWithRelease(t *testing.T, g *testcluster.Cluster, n *testcluster.Node, program string) {
+	t.Helper()
 	n.Program = program
 	n.Start()
 	n.AwaitReady()
@@ -36,15 +43,20 @@ func restartWithRelease(t *testing.T, g *testcluster.Cluster, n *testcluster.Nod
 	}
 }
 
-// awaitSnapshot waits until a sidecar has written a snapshot.
-func awaitSnapshot(t *testing.T, n *testcluster.Node) {
+// awaitSnapshot waits until a sidecar has written a snapshot that includes a log index.
+func awaitSnapshot(t *testing.T, n *testcluster.Node, index uint64) {
 	t.Helper()
 	testcluster.Eventually(t, testenv.Timeout, "a snapshot of "+n.Name, func() error {
 		list, err := filepath.Glob(filepath.Join(n.Dir, "snapshots", "*", "state.bin"))
-		if err == nil && len(list) == 0 {
-			err = errors.New("none yet")
+		for _, path := range list {
+			var term, last, millis uint64
+			name := filepath.Base(filepath.Dir(path))
+			_, err := fmt.Sscanf(name, "%d-%d-%d", &term, &last, &millis)
+			if err == nil && last >= index && filepath.Ext(name) == "" { // an unfinished snapshot has an extension
+				return nil
+			}
 		}
-		return err
+		return cmp.Or(err, fmt.Errorf("none of %v includes index %d", list, index))
 	})
 }
 
@@ -64,11 +76,10 @@ func callNextReleaseOp(t *testing.T, n *testcluster.Node, lease string) (status 
 }
 
 // TestUpgrade_PartialDowngrade_KeepsState runs two releases in one cluster: the current one and a simulated next one,
-// which adds a field to every type that is stored or sent. docs/internals/releasing.md describes how to use the last
-// release as the old one.
+// which adds a field to every type that is stored or sent. upgrade_release_test.go upgrades from a real release.
 func TestUpgrade_PartialDowngrade_KeepsState(t *testing.T) {
 	t.Parallel()
-	old, next := "", testcluster.Build(t, "", "nextrelease")
+	old, next := "", testcluster.BuildNextRelease(t)
 	level := int(lease.NewestLevel()) + 1
 	g := testcluster.NewUnstarted(t, 3, "--drain-timeout", "200ms")
 	for _, n := range g.Nodes {
@@ -83,7 +94,7 @@ func TestUpgrade_PartialDowngrade_KeepsState(t *testing.T) {
 	tr.addRenewingHolder()
 	for _, n := range g.Nodes {
 		restartWithRelease(t, g, n, next)
-		awaitSnapshot(t, n)
+		awaitSnapshot(t, n, 1)
 	}
 	if status := callNextReleaseOp(t, g.Nodes[0], testLeaseID(0)); status != 400 {
 		t.Errorf("the operation of the next release, just after the upgrade: %d", status)

@@ -54,7 +54,7 @@ func BuildAndRun(run func() int) int {
 	defer os.RemoveAll(dir)
 	// Parse the specification during the build, so that the first requests of the tests do not have to wait for it.
 	go func() { _, _ = loadOpenAPIChecker() }()
-	if binaryPath, err = build(dir, modulePath, ""); err != nil {
+	if binaryPath, err = build(dir, ""); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
@@ -68,21 +68,21 @@ func BuildAndRun(run func() int) int {
 	return run()
 }
 
-// Build builds another release for [Node.Program] and returns its path. version is a tag such as @v1.0.0, or empty
-// for the working tree. The build tag nextrelease simulates the following release; see lease/nextrelease.go.
-func Build(t testing.TB, version, tags string) string {
+// BuildNextRelease builds a simulation of the following release for [Node.Program], and returns its path; see
+// lease/nextrelease.go.
+func BuildNextRelease(t testing.TB) string {
 	t.Helper()
-	path, err := build(t.TempDir(), modulePath+version, tags)
+	path, err := build(t.TempDir(), "nextrelease")
 	if err != nil {
 		t.Fatal(err)
 	}
 	return path
 }
 
-// build builds a program into dir and returns its path. It uses the build tags and the cgo setting of
+// build builds the program into dir and returns its path. It uses the build tags and the cgo setting of
 // the running test binary, so that it reuses the packages that were compiled for the tests. It does
 // not use the race detector, which slows the processes down enough to change their timing.
-func build(dir, target, tags string) (string, error) {
+func build(dir, tags string) (string, error) {
 	path := filepath.Join(dir, "sidelock")
 	if runtime.GOOS == "windows" {
 		path += ".exe" // os/exec starts no file without an extension
@@ -93,7 +93,7 @@ func build(dir, target, tags string) (string, error) {
 	}
 	// Use "go run -exec" to copy the program, because unlike "go build", it keeps the linked program in Go's build
 	// cache. Only the first test package then has to link it.
-	_, err = goCommand("run", "-tags", buildSetting("-tags")+","+tags, "-exec", "'"+self+"' "+copyProgramArg, target, path)
+	_, err = goCommand("run", "-tags", buildSetting("-tags")+","+tags, "-exec", "'"+self+"' "+copyProgramArg, modulePath, path)
 	return path, err
 }
 
@@ -121,13 +121,13 @@ func init() {
 //
 // Only the timeout of go test applies, because a build with an empty cache can take many minutes on a busy machine.
 func goCommand(args ...string) (string, error) {
-	module, err := exec.Command("go", "list", "-m", "-f", "{{.Dir}}", modulePath).Output()
+	dir, err := moduleDir()
 	if err != nil {
-		return "", fmt.Errorf("find the module %s: %w", modulePath, err)
+		return "", err
 	}
 	var stderr bytes.Buffer
 	cmd := exec.Command("go", args...)
-	cmd.Dir = strings.TrimSpace(string(module))
+	cmd.Dir = dir
 	cmd.Env = BuildEnv()
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
@@ -135,6 +135,15 @@ func goCommand(args ...string) (string, error) {
 		return "", fmt.Errorf("go %s: %w\n%s", strings.Join(args, " "), err, &stderr)
 	}
 	return string(out), nil
+}
+
+// moduleDir returns the directory of the program's module.
+func moduleDir() (string, error) {
+	dir, err := exec.Command("go", "list", "-m", "-f", "{{.Dir}}", modulePath).Output()
+	if err != nil {
+		return "", fmt.Errorf("find the module %s: %w", modulePath, err)
+	}
+	return strings.TrimSpace(string(dir)), nil
 }
 
 // BuildEnv returns the environment for building a program under test. Cgo is enabled if it is enabled
