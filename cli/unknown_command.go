@@ -37,31 +37,39 @@ func rejectUnknownCommand(parent *cobra.Command, args []string) error {
 		return fmt.Errorf("unknown command %s: use acquire, renew or release; to hold a lock while a command runs, "+
 			"use `sidelock run NAME -- CMD`", args[0])
 	}
-	var suggestions []string
-	for _, name := range guessCommands(parent, args) {
-		if !slices.Contains(irreversibleCommands, parent.CommandPath()+" "+name) {
-			suggestions = append(suggestions, strconv.Quote(name))
+	for _, guesses := range guessCommands(parent, args) {
+		var suggestions []string
+		for _, name := range guesses {
+			if !slices.Contains(irreversibleCommands, parent.CommandPath()+" "+name) {
+				suggestions = append(suggestions, strconv.Quote(name))
+			}
 		}
-	}
-	if len(suggestions) > 0 {
-		return fmt.Errorf("unknown command %s, did you mean %s?", args[0], strings.Join(suggestions, " or "))
+		if len(suggestions) > 0 {
+			return fmt.Errorf("unknown command %s, did you mean %s?", args[0], strings.Join(suggestions, " or "))
+		}
 	}
 	return fmt.Errorf("unknown command %s; see `%s --help`", args[0], parent.CommandPath())
 }
 
-// guessCommands returns the commands below parent that args may have meant. The exact name of a subcommand, whose own
-// parent is missing or wrong, is a better match than a similar spelling.
-func guessCommands(parent *cobra.Command, args []string) (names []string) {
-	for _, word := range args[:min(2, len(args))] {
-		for _, group := range parent.Commands() {
-			if slices.ContainsFunc(group.Commands(), func(sub *cobra.Command) bool { return sub.Name() == word }) {
-				names = append(names, group.Name()+" "+word)
-			}
-		}
-		if len(names) > 0 {
-			return names
+// guessCommands returns groups of commands below parent that args may have meant, the most likely group first. The exact
+// name of a subcommand, whose own parent is missing or wrong, is a better match than a similar spelling.
+func guessCommands(parent *cobra.Command, args []string) [][]string {
+	guesses := [][]string{findSubcommands(parent, args[0])}
+	if len(args) > 1 {
+		if names := findSubcommands(parent, args[1]); len(names) == 1 { // a common word is more likely an argument
+			guesses = append(guesses, names)
 		}
 	}
 	similar := parent.SuggestionsFor(args[0])
-	return similar[:min(1, len(similar))]
+	return append(guesses, similar[:min(1, len(similar))])
+}
+
+// findSubcommands returns the paths, relative to parent, of its grandchildren that have a name.
+func findSubcommands(parent *cobra.Command, name string) (paths []string) {
+	for _, group := range parent.Commands() {
+		if slices.ContainsFunc(group.Commands(), func(sub *cobra.Command) bool { return sub.Name() == name }) {
+			paths = append(paths, group.Name()+" "+name)
+		}
+	}
+	return paths
 }
