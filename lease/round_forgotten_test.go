@@ -54,6 +54,17 @@ func TestRounds_OlderThanAllRetained_DoesNotRunAgain(t *testing.T) {
 	})
 }
 
+func TestRounds_NamedAfterDayOrHour_DoesNotRunAgain(t *testing.T) {
+	for layout, period := range map[string]int{time.DateOnly: 24 * 60, "2006-01-02T15": 60} {
+		source := func(f *fixture, n int) *RoundRequest {
+			return &RoundRequest{Name: dueAt(n * period).Format(layout), Schedule: "regular", ScheduledAtMicros: f.wall}
+		}
+		r := newFixture(t)
+		r.runRounds(source, 0, 20, OK)
+		r.runRounds(source, 0, 20-MaxRetainedRounds, RoundConflict)
+	}
+}
+
 func TestRounds_MissedRound_StillRuns(t *testing.T) {
 	forEachRoundSource(t, func(t *testing.T, source roundSource) {
 		r := newFixture(t)

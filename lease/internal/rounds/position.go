@@ -12,15 +12,17 @@ import (
 // has a slow clock. However, a name has no time zone, so positions from different sources cannot be compared.
 type Position int64
 
-// timeNameLayout is the format of the names that `sidelock run --once-per` gives to rounds.
-const timeNameLayout = "2006-01-02T15:04"
+// timeNameLayouts are the formats of names that tell a time. `sidelock run --once-per` uses the first.
+var timeNameLayouts = [...]string{"2006-01-02T15:04", "2006-01-02T15", time.DateOnly}
 
 func (r *Request) position() Position {
 	if r.Schedule == "" {
 		return 0
 	}
-	if due, err := time.Parse(timeNameLayout, r.Name); err == nil {
-		return Position(due.UnixMicro())<<1 | 1
+	for _, layout := range timeNameLayouts {
+		if due, err := time.Parse(layout, r.Name); err == nil {
+			return Position(due.UnixMicro())<<1 | 1
+		}
 	}
 	return Position(r.ScheduledAtMicros) << 1
 }
@@ -37,7 +39,9 @@ func (h History) positionsWithLatest() []Position {
 // MayHaveForgotten reports whether req names a round that may have run and been dropped from the history. That is the case
 // if the history is full, and the round is older than all of its schedule whose positions are known.
 //
-// A single newer round is not enough, or a host whose clock is far ahead would stop the job on all others.
+// A single newer round is not enough, or a host whose clock is far ahead would stop the job on all others. It has to
+// do after a restore or the step to level 2, which leave only the latest position known: a round that is skipped with an
+// error does less harm than one that runs twice.
 func (h History) MayHaveForgotten(req *Request) bool {
 	requested := req.position()
 	if requested == 0 || req.Schedule != h.Latest.Schedule || len(h.Earlier) < MaxRetained-1 ||
