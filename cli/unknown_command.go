@@ -37,31 +37,36 @@ func rejectUnknownCommand(parent *cobra.Command, args []string) error {
 		return fmt.Errorf("unknown command %s: use acquire, renew or release; to hold a lock while a command runs, "+
 			"use `sidelock run NAME -- CMD`", args[0])
 	}
-	for _, guesses := range guessCommands(parent, args) {
-		var suggestions []string
-		for _, name := range guesses {
-			if !slices.Contains(irreversibleCommands, parent.CommandPath()+" "+name) {
-				suggestions = append(suggestions, strconv.Quote(name))
-			}
+	var suggestions []string
+	for _, name := range guessCommands(parent, args) {
+		if !slices.Contains(irreversibleCommands, parent.CommandPath()+" "+name) {
+			suggestions = append(suggestions, strconv.Quote(name))
 		}
-		if len(suggestions) > 0 {
-			return fmt.Errorf("unknown command %s, did you mean %s?", args[0], strings.Join(suggestions, " or "))
-		}
+	}
+	if len(suggestions) > 0 {
+		return fmt.Errorf("unknown command %s, did you mean %s?", args[0], strings.Join(suggestions, " or "))
 	}
 	return fmt.Errorf("unknown command %s; see `%s --help`", args[0], parent.CommandPath())
 }
 
-// guessCommands returns groups of commands below parent that args may have meant, the most likely group first. The exact
-// name of a subcommand, whose own parent is missing or wrong, is a better match than a similar spelling.
-func guessCommands(parent *cobra.Command, args []string) [][]string {
-	guesses := [][]string{findSubcommands(parent, args[0])}
-	if len(args) > 1 {
-		if names := findSubcommands(parent, args[1]); len(names) == 1 { // a common word is more likely an argument
-			guesses = append(guesses, names)
-		}
+// guessCommands returns the commands below parent that args may have meant. The exact name of a subcommand, whose own
+// parent is missing, is a better match than a similar spelling. So is one whose parent is wrong, as in `lease acquire`,
+// unless that name could be an argument of the similar command.
+func guessCommands(parent *cobra.Command, args []string) []string {
+	if paths := findSubcommands(parent, args[0]); len(paths) > 0 {
+		return paths
 	}
 	similar := parent.SuggestionsFor(args[0])
-	return append(guesses, similar[:min(1, len(similar))])
+	similar = similar[:min(1, len(similar))]
+	takesArguments := func(c *cobra.Command) bool {
+		return slices.Contains(similar, c.Name()) && (c.HasSubCommands() || c.Use != c.Name())
+	}
+	if len(args) > 1 && !slices.ContainsFunc(parent.Commands(), takesArguments) {
+		if paths := findSubcommands(parent, args[1]); len(paths) > 0 {
+			return paths
+		}
+	}
+	return similar
 }
 
 // findSubcommands returns the paths, relative to parent, of its grandchildren that have a name.
