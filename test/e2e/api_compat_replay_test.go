@@ -144,7 +144,7 @@ func (m *idMapping) compareEvents(t *testing.T, recorded, actual recordedEvent) 
 	}
 	for name := range recorded.Header {
 		was, is := recorded.Header.Get(name), actual.Header.Get(name)
-		if is == "" || name == "Content-Type" && is != was {
+		if is == "" || is != was && !slices.Contains(varyingHeaders, name) {
 			return fmt.Errorf("the header %s is %q now, and was %q", name, is, was)
 		}
 	}
@@ -166,6 +166,9 @@ var (
 	}
 )
 
+// varyingHeaders must be present, but their values differ between runs.
+var varyingHeaders = []string{"Sidelock-Index", "Retry-After"}
+
 func hasAnySuffix(path string, suffixes []string) bool {
 	return slices.ContainsFunc(suffixes, func(suffix string) bool { return strings.HasSuffix(path, suffix) })
 }
@@ -179,23 +182,26 @@ func (m *idMapping) compare(path string, recorded, actual any) error {
 		}
 		return nil
 	}
+	if fmt.Sprintf("%T", recorded) != fmt.Sprintf("%T", actual) {
+		return fmt.Errorf("%s is %#v now, and was %#v", path, actual, recorded)
+	}
 	if hasAnySuffix(path, varyingFields) && !strings.HasSuffix(path, ".ttl_ms") {
-		if fmt.Sprintf("%T", recorded) != fmt.Sprintf("%T", actual) {
-			return fmt.Errorf("%s is %v now, and was %v", path, actual, recorded)
-		}
 		return nil
 	}
 	switch r := recorded.(type) {
 	case map[string]any:
-		fields, _ := actual.(map[string]any)
 		for name, value := range r {
-			if err := m.compare(path+"."+name, value, fields[name]); err != nil {
+			now, present := actual.(map[string]any)[name]
+			if !present {
+				return fmt.Errorf("%s.%s is missing now", path, name)
+			}
+			if err := m.compare(path+"."+name, value, now); err != nil {
 				return err
 			}
 		}
 		return nil
 	case []any:
-		list, _ := actual.([]any)
+		list := actual.([]any)
 		if len(list) != len(r) {
 			return fmt.Errorf("%s has %d elements now, and had %d", path, len(list), len(r))
 		}
@@ -215,7 +221,7 @@ func (m *idMapping) compare(path string, recorded, actual any) error {
 			return fmt.Errorf("%s is %s now, and was the same as an earlier %s", path, is, was)
 		}
 	}
-	if !hasAnySuffix(path, generatedFields) || actual == nil || len(was) < 10 {
+	if !hasAnySuffix(path, generatedFields) || len(was) < 10 {
 		return fmt.Errorf("%s is %s now, and was %s", path, is, was)
 	}
 	m.ids[was] = is

@@ -84,7 +84,9 @@ func checkLevel2Rules(t *testing.T, n *testcluster.Node, name string, enabled bo
 	if a := <-elected; a.Body.State != "leading" {
 		t.Errorf("the waiting campaign was not elected: %s", a)
 	}
-	if !enabled {
+	if enabled {
+		n.Put(election, "lease", standby).Want(t, 200)
+	} else {
 		awaitStandbys(t, n, election, 0)
 		// This campaign keeps waiting, so that the next snapshots show which deadline each release gives it.
 		n.DoAsyncContext(t.Context(), "POST", election, "ttl", "1h", "wait", "1h")

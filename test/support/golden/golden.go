@@ -9,6 +9,7 @@ import (
 	"flag"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -17,7 +18,7 @@ import (
 	"testing"
 )
 
-var update = flag.Bool("update", false, "rewrite the files in testdata")
+var update = flag.Bool("update", false, "add to the files in testdata")
 
 const messagesFile = "testdata/messages.json"
 
@@ -25,7 +26,7 @@ const messagesFile = "testdata/messages.json"
 // fields are filled in first, so that the file shows the name and type of every field.
 //
 // Other releases read these messages, so never rename a field or change its type. A new field must be safe for
-// earlier releases to ignore. After adding one, run the test with -update.
+// earlier releases to ignore. After adding one, run the test with -update, which refuses any other change.
 func CheckMessages(t *testing.T, messages ...any) {
 	t.Helper()
 	byType := map[string]any{}
@@ -40,23 +41,54 @@ func CheckMessages(t *testing.T, messages ...any) {
 		t.Fatal(err)
 	}
 	got = append(got, '\n')
-	if *update {
-		if err := os.MkdirAll(filepath.Dir(messagesFile), 0o755); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(messagesFile, got, 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
 	want, err := os.ReadFile(messagesFile)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !bytes.Equal(got, want) {
-		t.Errorf(
-			"message encoding differs from %s, which may break compatibility with other releases. To fix: run this test with -update and review the diff",
-			messagesFile)
+	var before, after any
+	if err := errors.Join(json.Unmarshal(want, &before), json.Unmarshal(got, &after)); err != nil {
+		t.Fatal(err)
 	}
+	switch path := firstLoss("", before, after); {
+	case path != "":
+		t.Errorf("%s in %s was changed or removed, but other releases depend on it", path, messagesFile)
+	case bytes.Equal(got, want):
+	case *update:
+		if err := os.WriteFile(messagesFile, got, 0o644); err != nil {
+			t.Fatal(err)
+		}
+	default:
+		t.Errorf("%s lacks a new field. If earlier releases can safely ignore it, run this test with -update", messagesFile)
+	}
+}
+
+// firstLoss returns the path of a part of the decoded JSON value before that after lacks, or "" if there is none.
+func firstLoss(path string, before, after any) string {
+	switch before := before.(type) {
+	case map[string]any:
+		if after, ok := after.(map[string]any); ok {
+			for _, name := range slices.Sorted(maps.Keys(before)) {
+				if lost := firstLoss(path+"/"+name, before[name], after[name]); lost != "" {
+					return lost
+				}
+			}
+			return ""
+		}
+	case []any:
+		if after, ok := after.([]any); ok && len(after) == len(before) {
+			for i := range before {
+				if lost := firstLoss(path, before[i], after[i]); lost != "" {
+					return lost
+				}
+			}
+			return ""
+		}
+	default:
+		if before == after {
+			return ""
+		}
+	}
+	return path
 }
 
 // CheckContainsLines fails the test if any of lines is missing from the given file in testdata. It returns all lines of
