@@ -339,7 +339,7 @@ func TestDisksLost_All_JoinOnlyNodesWaitForOperator(t *testing.T) {
 		for _, h := range tc.hosts {
 			st := h.runningNode().Status()
 			if report := strings.Join(append(st.Health.Notes, st.Health.Message), "; "); st.Ready ||
-				!strings.Contains(report, "start all nodes with --cluster-state new") {
+				!strings.Contains(report, "start the nodes without --cluster-state existing") {
 				t.Errorf("%s: got ready %v and report %s", h.name, st.Ready, report)
 			}
 		}

@@ -35,7 +35,6 @@ func (c *checker) checkDataDir(context.Context) {
 	dir := c.cfg.DataDir
 	inspection, err := store.Inspect(dir, c.programVersion)
 	c.dataDirState = inspection
-	promise := inspection.Membership.BootstrapPromise
 	switch {
 	case errors.Is(err, fs.ErrPermission):
 		c.reportFailure(CheckDataDir, "", "run this command as the same user as the sidecar", "%v", err)
@@ -53,7 +52,7 @@ func (c *checker) checkDataDir(context.Context) {
 		c.reportOK(CheckDataDir, "",
 			"a sidecar is already running on %s (PID %d); `sidelock status` shows its state",
 			dir, inspection.HolderPID)
-	case promise != nil && len(promise.NodeIDs) == 1 && !inspection.Membership.HadPeers && c.cfg.BootstrapExpect > 1:
+	case inspection.Membership.IsSingleNode() && c.cfg.BootstrapExpect > 1:
 		c.reportFailure(CheckDataDir, "",
 			"move the directory away, or start it with --bootstrap-expect 1 and let the others join it (--cluster-state existing). "+
 				peer.QuorumCheckAdvice,

@@ -1,7 +1,6 @@
 package doctor
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -36,17 +35,7 @@ func (c *checker) checkPeers(ctx context.Context) {
 		c.reportWarning(CheckPeer, "correct the secret or the certificates first", "peer checks were skipped")
 		return
 	}
-	// Connect without a node ID, so that the peers do not record the probe.
-	port, err := peer.Listen(peer.Config{
-		Network:  dialOnlyNetwork{},
-		Security: c.peerSecurity,
-		Identity: func() peer.Identity {
-			return peer.Identity{
-				Name:        c.cfg.Node,
-				ClusterName: cmp.Or(c.peerSecurity.ClusterName(), c.cfg.ClusterName),
-			}
-		},
-	})
+	port, err := probe.NewObserver(c.peerSecurity, c.cfg.Node, c.cfg.ClusterName)
 	if err != nil {
 		c.reportFailure(CheckPeer, "", "", "%v", err)
 		return
@@ -102,13 +91,6 @@ func (c *checker) resolveJoin(ctx context.Context) []string {
 		c.reportOK(CheckJoin, "", "addresses found: %d", len(addrs))
 	}
 	return addrs
-}
-
-// dialOnlyNetwork dials over TCP and never listens.
-type dialOnlyNetwork struct{ peer.DisabledNetwork }
-
-func (dialOnlyNetwork) Dial(ctx context.Context, addr string) (net.Conn, error) {
-	return new(peer.TCPNetwork).Dial(ctx, addr)
 }
 
 // reportPeerProbe reports the findings from the probe of one peer: whether it responded, whether its identity and

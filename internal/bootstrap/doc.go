@@ -19,6 +19,18 @@
 //     that receives such a report does not propose a member list, but may still follow another node's list or join a
 //     cluster.
 //
+// # Permission
+//
+// Fresh nodes cannot tell a first start from the loss of all disks, so a node with Config.NeedsInit acts and presents
+// itself as one that may only join, unless it holds an operator's permission. Nodes of any release therefore never list it.
+//
+//   - [Bootstrapper.Init] gives the permission to a node, which passes it on in its probes and responses. The receivers
+//     do not pass it on, or it could circulate for ever. No other node gives it, whatever its settings.
+//   - The permission is in memory only, lapses after InitTTL, and ends when the node finds or creates a cluster. It
+//     therefore cannot create a second cluster later.
+//   - The permission only decides who takes part. The rules below make sure that there is one cluster, however many
+//     nodes give it. A node that gains or loses it restarts the StabilityWindow.
+//
 // # Promises
 //
 // A promise is a node's durable vote for a list of initial members.

@@ -71,7 +71,7 @@ func TestJoinOnly_NeitherCountsNorBlocksBootstrap(t *testing.T) {
 		assertNoPromises(t, w)
 		if why := w.nodes[0].waitReason(); !strings.Contains(why, "--cluster-state existing") ||
 			!strings.Contains(why, "3 other nodes found") || !strings.Contains(why, addrOf(4)) ||
-			!strings.Contains(why, "start all nodes with --cluster-state new") {
+			!strings.Contains(why, "start the nodes without --cluster-state existing") {
 			t.Errorf("waiting: %s", why)
 		}
 		w.nodes[4].start(t)

@@ -116,6 +116,9 @@ func (b *Bootstrapper) followPacer(ctx context.Context, start time.Time) {
 		b.lastAgreement = addressAgreement{} // time without rounds does not count toward the stability window
 		if !b.probedLargeUnion {
 			b.waitReason = fmt.Sprintf("waiting for %s at %s to find or bootstrap a cluster", r.status.Name, r.status.Address)
+			if r.status.AwaitsInit {
+				b.waitReason = initAdvice
+			}
 		}
 		b.mu.Unlock()
 		sleep(ctx, min(b.probeInterval(self, 0), time.Until(deadline)))

@@ -1,6 +1,7 @@
 package bootstrap
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"runtime/debug"
@@ -51,6 +52,7 @@ type schedule struct {
 	delay  time.Duration
 	hang   time.Duration
 	faults []fault
+	inits  map[int]int64 // when `sidelock init` starts, in nanoseconds, by node; if empty, the nodes need none
 }
 
 const faultWindow = 8 * time.Second
@@ -89,7 +91,15 @@ func (s schedule) run(t *testing.T) (err error) {
 		defer w.stopAll()
 		w.delay, w.writeDelay = s.delay, s.hang
 		for i, id := range s.ids {
-			w.add(id, s.size, s.voters, s.joins[i]...)
+			w.add(id, s.size, s.voters, s.joins[i]...).cfg.NeedsInit = len(s.inits) > 0
+		}
+		ctx, stopInits := context.WithCancel(t.Context())
+		defer stopInits()
+		for i, at := range s.inits {
+			w.wg.Go(func() {
+				sleep(ctx, time.Duration(at))
+				w.nodes[i].runInit(ctx)
+			})
 		}
 		s.injectFaults(t, w)
 		w.reduceDelays()

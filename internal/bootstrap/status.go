@@ -39,8 +39,10 @@ type Status struct {
 	DialedAddr      string `json:"dialed_addr,omitempty"` // in a probe, the address that was dialed
 	ExpectedNodes   int    `json:"expected_nodes"`
 	Voters          int    `json:"voters"`
-	FeatureLevel    uint32 `json:"feature_level"`       // highest supported feature level
-	JoinOnly        bool   `json:"join_only,omitempty"` // the node only joins an existing cluster
+	FeatureLevel    uint32 `json:"feature_level"`         // highest supported feature level
+	JoinOnly        bool   `json:"join_only,omitempty"`   // the node only joins an existing cluster
+	AwaitsInit      bool   `json:"awaits_init,omitempty"` // JoinOnly is set only because the node lacks the permission
+	GivesInit       bool   `json:"gives_init,omitempty"`  // the sender permits the receiver to create a cluster
 	Phase           Phase  `json:"phase"`
 	// CandidateAddresses lists the addresses that the node knows first-hand, in sorted order: its own, those from
 	// --join, and those of nodes that have contacted it.

@@ -3,6 +3,7 @@
 package probe
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -52,7 +53,7 @@ type Result struct {
 
 // Send probes the node at addr and returns that node's report. self is the caller's bootstrap status, which is sent
 // with the probe. A caller that only wants to observe passes the zero Status, so that the probed node neither
-// counts it as a bootstrap candidate nor stores its address.
+// counts it as a bootstrap candidate nor stores its address. `sidelock init` sets only GivesInit.
 func Send(ctx context.Context, mux *peer.Mux, addr string, self bootstrap.Status) Result {
 	res := Result{Addr: addr}
 	ctx, cancel := context.WithTimeout(ctx, mux.WithRTTAllowance(Timeout))
@@ -89,4 +90,24 @@ func Serve(mux *peer.Mux, conn net.Conn, report func(remote bootstrap.Status) Re
 	}
 	// Ignore a write error: it means that the probing node has disconnected, and that node will probe again.
 	_ = json.NewEncoder(conn).Encode(report(remote))
+}
+
+// NewObserver returns a Mux for the probes of a program that is not a node. It never listens, and has no node ID, so that
+// the nodes do not record it. name appears in their messages. An empty clusterName matches any cluster, unless the
+// credentials have a name. The caller must close the Mux.
+func NewObserver(security peer.Security, name, clusterName string) (*peer.Mux, error) {
+	return peer.Listen(peer.Config{
+		Network:  dialOnlyNetwork{},
+		Security: security,
+		Identity: func() peer.Identity {
+			return peer.Identity{Name: name, ClusterName: cmp.Or(security.ClusterName(), clusterName)}
+		},
+	})
+}
+
+// dialOnlyNetwork dials over TCP and never listens.
+type dialOnlyNetwork struct{ peer.DisabledNetwork }
+
+func (dialOnlyNetwork) Dial(ctx context.Context, addr string) (net.Conn, error) {
+	return new(peer.TCPNetwork).Dial(ctx, addr)
 }

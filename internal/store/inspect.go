@@ -6,6 +6,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+
+	"github.com/sidelock/sidelock/internal/peer"
 )
 
 // DirStatus describes a data directory, as returned by [Inspect].
@@ -13,6 +15,7 @@ type DirStatus struct {
 	Uninitialized bool // there is no data yet: the next Open creates it
 	InUse         bool // a process has the directory open
 	HolderPID     int  // PID of that process; 0 if unknown
+	KnowsPeers    bool // the node's cluster has had other members, or the node remembers a proxy
 
 	// NodeID and Membership are zero if the directory has no data yet.
 	NodeID     string
@@ -32,6 +35,10 @@ func Inspect(path, release string) (in DirStatus, err error) {
 	if err != nil {
 		return in, err
 	}
+	var peers map[string]peer.PersistedPeer
+	_ = d.readRecord(filepath.Join(path, peersFile), &peers) // the content is safe to lose
+	delete(peers, in.NodeID)
+	in.KnowsPeers = len(peers) > 0 || in.Membership.HasJoinedCluster() && !in.Membership.IsSingleNode()
 	f, err := os.Open(filepath.Join(path, lockFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return in, nil

@@ -51,6 +51,11 @@ type Membership struct {
 	LastRecoveryTerm uint64 `json:"last_recovery_term,omitempty"`
 }
 
+// IsSingleNode reports whether this node has created a cluster alone, and has been its only member ever since.
+func (m Membership) IsSingleNode() bool {
+	return m.BootstrapPromise != nil && len(m.BootstrapPromise.NodeIDs) == 1 && !m.HadPeers
+}
+
 // CloneSource describes the cluster from which this directory's cluster was cloned.
 type CloneSource struct {
 	ClusterName     string `json:"cluster_name,omitempty"` // the name that both clusters had when the clone was detected

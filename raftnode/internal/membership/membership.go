@@ -7,6 +7,7 @@
 package membership
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -40,7 +41,8 @@ type Config struct {
 
 	BootstrapExpect      int
 	BootstrapImmediately bool // bootstrap as soon as BootstrapExpect nodes are found
-	JoinOnly             bool // join an existing cluster; never bootstrap
+	JoinOnly             bool // join an existing cluster; never bootstrap, nor permit other nodes to
+	NeedsInit            bool // bootstrap only with the permission of `sidelock init`
 
 	OnClusterReplaced func()              // called when this proxy has switched to another cluster
 	OnConfigChange    func(kind string)   // called after this node, as leader, has changed the configuration
@@ -125,8 +127,15 @@ func New(ctx context.Context, cfg Config) (*Manager, error) {
 	return m, nil
 }
 
-// NoClusterReason returns why this node has no cluster yet, or "" once it has one.
-func (m *Manager) NoClusterReason() string { return m.bootstrapper.WaitReason() }
+// NoClusterReason returns why this node has no cluster yet.
+func (m *Manager) NoClusterReason() string {
+	return cmp.Or(m.bootstrapper.WaitReason(), "looking for a cluster")
+}
+
+// Probe implements raftnode.Node.Probe.
+func (m *Manager) Probe(init bool) probe.Report {
+	return m.discovery.buildProbeResponse(m.bootstrapper.HandleProbe(bootstrap.Status{GivesInit: init}))
+}
 
 // Manager provides the replica's hooks.
 var _ replica.Hooks = (*Manager)(nil)
