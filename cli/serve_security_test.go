@@ -56,12 +56,16 @@ func TestServe_SecuredOrOptedOut_IsAccepted(t *testing.T) {
 	}
 }
 
-func TestServe_SingleNodeWithKeys_ClosesPeerPort(t *testing.T) {
+func TestServe_SingleNodeWithoutPeerCredentials_ClosesPeerPort(t *testing.T) {
 	for args, closed := range map[string]bool{
 		"--api-auth-file FILE":                      true,
 		"--api-auth-file FILE --bootstrap-expect 1": true,
-		"":                                     false,
-		"--api-auth-file FILE --peer-insecure": false,
+		"":                        true,
+		"--bootstrap-expect 1":    true,
+		"--peer-insecure":         false,
+		"--peer-secret-file FILE": false,
+		"--bootstrap-expect 1 --join 127.0.0.1:1":      false,
+		"--api-auth-file FILE --peer-insecure":         false,
 		"--api-auth-file FILE --peer-secret-file FILE": false,
 	} {
 		if cfg := mustServe(t, nil, argsWithFile(t, args)...); cfg.PeerPortDisabled != closed {

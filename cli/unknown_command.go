@@ -16,6 +16,7 @@ import (
 // `member remove` is not among them: it cannot cost the quorum, and the node can become a member again.
 var irreversibleCommands = []string{
 	"sidelock force-release",
+	"sidelock init",
 	"sidelock jobs forget",
 	"sidelock leave",
 	"sidelock recover",

@@ -44,7 +44,7 @@ func TestUnknownCommand_SuggestsSubcommandThenSimilarName(t *testing.T) {
 func TestUnknownCommand_NearIrreversibleOne_DoesNotSuggestIt(t *testing.T) {
 	root := Command()
 	for _, path := range []string{"recover", "restore", "force-release", "transfer", "leave", "value set", "value delete",
-		"jobs forget"} {
+		"jobs forget", "init"} {
 		cmd, rest, err := root.Find(strings.Fields(path))
 		if err != nil || len(rest) > 0 {
 			t.Fatalf("%s is not a command: %v", path, err)

@@ -13,7 +13,7 @@ import (
 func TestMembership_GrowsToFiveAndShrinks(t *testing.T) {
 	parallel(t)
 	g := testcluster.NewEmptyCluster(t)
-	first := g.AddNode("n1", "--bootstrap-expect", "1", "--voters", "5", "--drain-timeout", "1s")
+	first := g.AddNode("n1", "--bootstrap-expect", "1", "--peer-insecure", "--voters", "5", "--drain-timeout", "1s")
 	first.Start()
 	first.AwaitReady()
 	tr := startTraffic(t, first)

@@ -12,9 +12,10 @@ import (
 	"github.com/sidelock/sidelock/test/support/testcluster"
 )
 
-// oldCLINewNodes is a program that runs nodes with one binary, and all other commands with another.
+// oldCLINewNodes is a program that runs nodes with one binary, and all other commands with another. It applies the
+// changelog's upgrade step for scripts that start several nodes.
 const oldCLINewNodes = `#!/bin/sh
-case $1 in serve | dev) exec %q "$@" ;; esac
+case $1 in serve | dev) SIDELOCK_CLUSTER_STATE=new exec %q "$@" ;; esac
 exec %q "$@"
 `
 

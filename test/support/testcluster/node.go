@@ -93,6 +93,9 @@ func (n *Node) programPath() string {
 	return n.Program
 }
 
+// DefaultClusterState is an entry for [Node.Env]. Without it, nodes run with --cluster-state new, and need no init.
+const DefaultClusterState = "SIDELOCK_CLUSTER_STATE="
+
 func launchProcess(start func(*exec.Cmd) error, path, log string, env, args []string) (*process, error) {
 	out, err := os.OpenFile(log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -101,7 +104,7 @@ func launchProcess(start func(*exec.Cmd) error, path, log string, env, args []st
 	defer out.Close()
 	p := &process{cmd: exec.Command(path, args...), done: make(chan struct{})}
 	p.cmd.Stdout, p.cmd.Stderr = out, out
-	p.cmd.Env = append([]string{"PATH=" + os.Getenv("PATH"), "HOME=" + filepath.Dir(log)}, env...)
+	p.cmd.Env = append([]string{"PATH=" + os.Getenv("PATH"), "HOME=" + filepath.Dir(log), "SIDELOCK_CLUSTER_STATE=new"}, env...)
 	p.cmd.SysProcAttr = sysProcAttr()
 	if err := start(p.cmd); err != nil {
 		return nil, err

@@ -1,0 +1,123 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/sidelock/sidelock/cli/internal/display"
+	"github.com/sidelock/sidelock/internal/probe"
+)
+
+// initCommand implements `sidelock init`.
+type initCommand struct {
+	DataDir string        `flag:"data-dir" env:"" placeholder:"DIR" help:"Data directory of a node on this machine. Default: the one in $SIDELOCK_CONFIG or the image, or else that of the node at localhost:5625."`
+	Timeout time.Duration `flag:"timeout" placeholder:"TIME" default:"1m" help:"How long to wait until the cluster grants locks."`
+
+	Peer           string `flag:"peer" placeholder:"HOST:PORT" help:"Peer address of a node, to use instead of one on this machine."`
+	PeerSecretFile string `flag:"peer-secret-file" env:"" secure:"" placeholder:"FILE" help:"File with the peer secret, for --peer. $SIDELOCK_PEER_SECRET can hold its content instead."`
+	PeerTLSCA      string `flag:"peer-tls-ca" env:"" secure:"" placeholder:"FILE" help:"CA certificates of the peers (PEM), instead of a secret."`
+	PeerTLSCert    string `flag:"peer-tls-cert" env:"" secure:"" placeholder:"FILE" help:"Certificate chain for --peer (PEM)."`
+	PeerTLSKey     string `flag:"peer-tls-key" env:"" secure:"" placeholder:"FILE" help:"Private key for --peer-tls-cert (PEM)."`
+}
+
+const initHelp = `Create a new, empty cluster from the nodes that are waiting for one, and wait
+until it grants locks. Run it once, for any one of them: on its machine, as its
+user or root, or from elsewhere with --peer and the peer credentials.
+
+If the cluster exists, the command changes nothing and exits with 0. Still,
+never run it at every start or deployment: if the disks are ever missing, it
+creates a cluster that grants locks that are still held.`
+
+const (
+	initPollInterval = 250 * time.Millisecond
+	// initQuietPeriod is how long `sidelock init` waits before it says why. A bootstrap normally takes less.
+	initQuietPeriod = 10 * time.Second
+)
+
+// stateProber asks a node for its state. If init is true, it first gives the node the permission to create a cluster.
+type stateProber func(ctx context.Context, init bool) (probe.Report, error)
+
+// Run gives the permission until the node has a cluster, and then waits until that cluster grants locks.
+func (c *initCommand) Run(ctx context.Context, inv *invocation) error {
+	if c.Timeout <= 0 {
+		return inv.flags.Errorf("timeout", "must be positive")
+	}
+	limited, cancel := context.WithTimeout(ctx, c.Timeout)
+	defer cancel()
+	probeNode, err := c.connect(limited, inv)
+	if err != nil {
+		return err
+	}
+	var progress initProgress
+	start, said := time.Now(), ""
+	pollUntil(limited, initPollInterval, func() bool {
+		report, probeErr := probeNode(limited, !progress.hasCluster) // once there is a cluster, never permit another
+		if limited.Err() != nil {
+			return true
+		}
+		err = progress.record(report, probeErr)
+		if !progress.available && err == nil && progress.state != said && time.Since(start) > initQuietPeriod {
+			said = progress.state
+			fmt.Fprintf(inv.stderr, "%s: waiting: %s\n", inv.commandPath, said)
+		}
+		return progress.available || err != nil
+	})
+	if err != nil {
+		return err
+	}
+	if ctx.Err() != nil && !progress.available {
+		return ctx.Err()
+	}
+	return progress.report(inv.out, c.Timeout)
+}
+
+// initProgress is what `sidelock init` has learned from its node.
+type initProgress struct {
+	permitted  bool   // the node has accepted the permission
+	hasCluster bool   // the node has had a cluster at some point
+	available  bool   // the node grants locks
+	state      string // the node's health, or why it is unknown; safe to print
+}
+
+// record notes the result of a probe. It returns an error if more probes cannot help.
+func (p *initProgress) record(r probe.Report, err error) error {
+	if _, permanent := errors.AsType[permanentProbeError](err); permanent {
+		return err
+	}
+	if err != nil {
+		p.state = display.Error(err)
+		return nil
+	}
+	p.state = display.ReplaceUnprintable(r.Health.Message)
+	switch {
+	case r.ClusterID != "":
+		p.hasCluster = true
+		p.available = r.Health.State != "" && r.Health.State != stateUnavailable
+	case r.GivesInit:
+		p.permitted = true
+	case !p.hasCluster:
+		return fmt.Errorf("%s refuses to create a cluster, because it runs with --cluster-state existing, or is of a "+
+			"release without this command. If the cluster has run before, mount the old disks; otherwise restart the "+
+			"nodes without that setting", display.ReplaceUnprintable(r.Name))
+	}
+	return nil
+}
+
+// report prints the outcome, or returns it as an error.
+func (p *initProgress) report(out *printer, timeout time.Duration) error {
+	switch {
+	case p.hasCluster && !p.permitted:
+		out.printLine("The cluster already exists, and nothing was changed.\n%s", p.state)
+	case p.available:
+		out.printLine("The cluster is ready.\n%s", p.state)
+	case p.hasCluster:
+		return fmt.Errorf("the cluster exists, but grants no locks after %v: %s", timeout, p.state)
+	case p.state == "":
+		return fmt.Errorf("the node has not responded within %v", timeout)
+	default:
+		return fmt.Errorf("no cluster after %v; correct this, and run the command again: %s", timeout, p.state)
+	}
+	return nil
+}
