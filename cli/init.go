@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/cli/internal/display"
+	"github.com/sidelock/sidelock/internal/bootstrap"
 	"github.com/sidelock/sidelock/internal/probe"
 )
 
@@ -53,7 +54,7 @@ func (c *initCommand) Run(ctx context.Context, inv *invocation) error {
 	var progress initProgress
 	start, said := time.Now(), ""
 	pollUntil(limited, initPollInterval, func() bool {
-		report, probeErr := probeNode(limited, !progress.hasCluster) // once there is a cluster, never permit another
+		report, probeErr := probeNode(limited, !progress.foundCluster) // once the node has found a cluster, never permit another
 		if limited.Err() != nil {
 			return true
 		}
@@ -75,10 +76,11 @@ func (c *initCommand) Run(ctx context.Context, inv *invocation) error {
 
 // initProgress is what `sidelock init` has learned from its node.
 type initProgress struct {
-	permitted  bool   // the node has accepted the permission
-	hasCluster bool   // the node has had a cluster at some point
-	available  bool   // the node grants locks
-	state      string // the node's health, or why it is unknown; safe to print
+	permitted    bool   // the node has accepted the permission
+	foundCluster bool   // the node has created or discovered a cluster at some point
+	joined       bool   // the node belongs to a cluster
+	available    bool   // the node grants locks
+	state        string // the node's health, or why it is unknown; safe to print
 }
 
 // record notes the result of a probe. It returns an error if more probes cannot help.
@@ -90,14 +92,17 @@ func (p *initProgress) record(r probe.Report, err error) error {
 		p.state = display.Error(err)
 		return nil
 	}
-	p.state = display.ReplaceUnprintable(r.Health.Message)
+	if r.Health.Message != "" {
+		p.state = display.ReplaceUnprintable(r.Health.Message)
+	}
+	p.joined = r.Phase == bootstrap.PhaseJoined
 	switch {
 	case r.ClusterID != "":
-		p.hasCluster = true
+		p.foundCluster = true
 		p.available = r.Health.State != "" && r.Health.State != stateUnavailable
 	case r.GivesInit:
 		p.permitted = true
-	case !p.hasCluster:
+	case !p.foundCluster:
 		return fmt.Errorf("%s refuses to create a cluster, because it runs with --cluster-state existing, or is of a "+
 			"release without this command. If the cluster has run before, mount the old disks; otherwise restart the "+
 			"nodes without that setting", display.ReplaceUnprintable(r.Name))
@@ -108,12 +113,15 @@ func (p *initProgress) record(r probe.Report, err error) error {
 // report prints the outcome, or returns it as an error.
 func (p *initProgress) report(out *printer, timeout time.Duration) error {
 	switch {
-	case p.hasCluster && !p.permitted:
+	case p.joined && !p.permitted:
 		out.printLine("The cluster already exists, and nothing was changed.\n%s", p.state)
 	case p.available:
 		out.printLine("The cluster is ready.\n%s", p.state)
-	case p.hasCluster:
+	case p.joined:
 		return fmt.Errorf("the cluster exists, but grants no locks after %v: %s", timeout, p.state)
+	case p.foundCluster:
+		return fmt.Errorf("no cluster was created, because other nodes still belong to one. If its data is lost, stop all "+
+			"of them, including the proxies, and run the command again. The node reports: %s", p.state)
 	case p.state == "":
 		return fmt.Errorf("the node has not responded within %v", timeout)
 	default:

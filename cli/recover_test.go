@@ -85,7 +85,7 @@ func TestRecover_PrintsLogPositionAndWarning(t *testing.T) {
 		"web-1              voter      10.0.0.2:5626  n_b", "-                  non-voter  -",
 		"highest term", "WARNING:", "never restarted with their old data",
 		"cluster cluster-b, which replaces cluster-a. Every fencing token from now on is above 4711.", "Next: start its sidecar",
-		"start those with --cluster-state existing: they join as new members.\n")
+		"start those: they join as new members.\n")
 }
 
 func TestRecover_RequiresExactConfirmation(t *testing.T) {

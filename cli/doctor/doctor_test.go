@@ -250,7 +250,7 @@ func TestDoctor_CorruptDataDir_IsReportedButNotModified(t *testing.T) {
 	n.Wait()
 	d = runDoctor(t, n, "--bootstrap-expect", "3", "--join", n.Peer)
 	d.want(t, doctor.SeverityFail, doctor.CheckDataDir, "belongs to a single-node cluster, but --bootstrap-expect is 3",
-		"start it with --bootstrap-expect 1 and let the others join it (--cluster-state existing)")
+		"start it with --bootstrap-expect 1 and let the others join it")
 	file := filepath.Join(n.Dir, "membership.json")
 	content, err := os.ReadFile(file)
 	if err != nil {

@@ -54,7 +54,7 @@ func (c *checker) checkDataDir(context.Context) {
 			dir, inspection.HolderPID)
 	case inspection.Membership.IsSingleNode() && c.cfg.BootstrapExpect > 1:
 		c.reportFailure(CheckDataDir, "",
-			"move the directory away, or start it with --bootstrap-expect 1 and let the others join it (--cluster-state existing). "+
+			"move the directory away, or start it with --bootstrap-expect 1 and let the others join it. "+
 				peer.QuorumCheckAdvice,
 			"%s belongs to a single-node cluster, but --bootstrap-expect is %d", dir, c.cfg.BootstrapExpect)
 	default:

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -117,6 +118,60 @@ func TestInit_NodesWait_LogAndProxySayWhy(t *testing.T) {
 	}
 	wantInit(t, proxy, 0, "The cluster is ready", "--data-dir", proxy.Dir)
 	proxy.Post("/v1/locks/a").Want(t, 201)
+}
+
+func TestInit_ProxyOfOldClusterRemains_FailsAndRestoreComesFirstAfterward(t *testing.T) {
+	parallel(t)
+	g := startWaitingNodes(t)
+	voters, n := slices.Clone(g.Nodes), g.Nodes[0]
+	proxy := g.AddNode("proxy", append(testcluster.JoinArgs(voters...), "--role", "proxy")...)
+	proxy.Start()
+	wantInit(t, n, 0, "The cluster is ready", "--data-dir", n.Dir)
+	g.AwaitReady()
+	n.Put("/v1/values/import", "value", "4200").Want(t, 200)
+	backup := filepath.Join(t.TempDir(), "backup")
+	runAgainst(t, n, []string{"backup", backup}, 0)
+	restartEmpty := func(flags ...string) {
+		for _, n := range voters {
+			n.Kill()
+			n.WipeDataDir()
+		}
+		for _, n := range voters {
+			n.Start(flags...)
+		}
+	}
+	restartEmpty("--join", proxy.Peer)
+	testcluster.Eventually(t, testenv.Timeout, "init to blame the old cluster's nodes", func() error {
+		ran := n.Run("init", "--data-dir", n.Dir, "--timeout", "2s")
+		if ran.ExitCode == 0 {
+			t.Fatalf("init succeeded without a cluster that works: %+v", ran)
+		}
+		if !strings.Contains(ran.Stderr, "including the proxies") || !strings.Contains(ran.Stderr, "discovered existing cluster") {
+			return fmt.Errorf("%+v", ran)
+		}
+		return nil
+	})
+
+	// These are the steps of the recovery guide.
+	proxy.Kill()
+	clientAddrs := map[*testcluster.Node]string{}
+	for _, n := range voters {
+		clientAddrs[n], n.API = n.API, "127.0.0.1:0"
+	}
+	restartEmpty()
+	wantInit(t, n, 0, "The cluster is ready", "--data-dir", n.Dir)
+	if ran := n.Run("restore", "--data-dir", n.Dir, backup); ran.ExitCode != 0 {
+		t.Fatalf("restore: %+v", ran)
+	}
+	for _, n := range voters {
+		n.Kill()
+		n.API = clientAddrs[n]
+		n.Start()
+	}
+	g.AwaitReady()
+	if a := n.Get("/v1/values/import").Want(t, 200); a.Body.Value != "4200" {
+		t.Errorf("the first client got %s", a)
+	}
 }
 
 func TestInit_ConcurrentlyFromElsewhere_NeedsCredentialsAndCreatesOneCluster(t *testing.T) {

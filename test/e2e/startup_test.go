@@ -36,7 +36,7 @@ func TestStartup_SingleNodeData_RejectsLargerClusterSize(t *testing.T) {
 		t.Errorf("exit code %d, want 1", code)
 	}
 	awaitLog(t, n, "belongs to a single-node cluster",
-		"or start the node with --bootstrap-expect 1 and let the others join it (--cluster-state existing)")
+		"or start the node with --bootstrap-expect 1 and let the others join it")
 	n.Start()
 	n.AwaitReady()
 	wantHolder(t, n, "mine", n.Name, held.Token)

@@ -47,7 +47,7 @@ type Config struct {
 	OnClusterReplaced func()              // called when this proxy has switched to another cluster
 	OnConfigChange    func(kind string)   // called after this node, as leader, has changed the configuration
 	StopNode          func(error)         // stops the node
-	Health            func() probe.Health // returns this node's health; called only after the node has joined
+	Health            func() probe.Health // returns this node's health; called only once Run has found a cluster
 }
 
 // StaleNodeError is the reason for stopping a node whose view of the cluster is out of date. The locks that its clients
@@ -134,7 +134,7 @@ func (m *Manager) NoClusterReason() string {
 
 // Probe implements raftnode.Node.Probe.
 func (m *Manager) Probe(init bool) probe.Report {
-	return m.discovery.buildProbeResponse(m.bootstrapper.HandleProbe(bootstrap.Status{GivesInit: init}))
+	return m.discovery.handleProbe(bootstrap.Status{GivesInit: init})
 }
 
 // Manager provides the replica's hooks.
