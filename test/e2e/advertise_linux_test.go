@@ -30,7 +30,8 @@ echo '127.0.0.1 localhost' >hosts
 echo 'nameserver 127.0.0.1' >resolv.conf
 mount --bind hosts /etc/hosts
 mount --bind resolv.conf /etc/resolv.conf
-sidelock serve --data-dir node --peer-addr :5626 --peer-insecure --bootstrap-expect 1 --join dns:voters.test:5626 2>log &
+sidelock serve --data-dir node --peer-addr :5626 --peer-insecure --bootstrap-expect 1 --cluster-state new \
+  --join dns:voters.test:5626 2>log &
 trap 'kill -KILL $!; cat log' EXIT
 until grep -qs voters.test log; do sleep 0.05; done
 echo '10.0.1.1 voters.test' >>hosts

@@ -76,7 +76,7 @@ func TestStartup_DataDirInUse_Fails(t *testing.T) {
 // TestJoin_DifferentCluster_IsRejected points a member of one cluster at another cluster, and a new node at both.
 func TestJoin_DifferentCluster_IsRejected(t *testing.T) {
 	parallel(t)
-	a, b := testcluster.Start(t, 1), testcluster.Start(t, 1)
+	a, b := testcluster.Start(t, 1), testcluster.Start(t, 1, "--peer-insecure")
 	one, other := a.Nodes[0], b.Nodes[0]
 	idA := one.Get("/v1/cluster").Want(t, 200).Body.ID
 	idB := other.Get("/v1/cluster").Want(t, 200).Body.ID

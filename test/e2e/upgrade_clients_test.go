@@ -13,9 +13,9 @@ import (
 )
 
 // oldCLINewNodes is a program that runs nodes with one binary, and all other commands with another. It applies the
-// changelog's upgrade step for scripts that start several nodes.
+// changelog's upgrade steps for scripts that start several nodes.
 const oldCLINewNodes = `#!/bin/sh
-case $1 in serve | dev) SIDELOCK_CLUSTER_STATE=new exec %q "$@" ;; esac
+case $1 in serve | dev) SIDELOCK_CLUSTER_STATE=new SIDELOCK_PEER_INSECURE=true exec %q "$@" ;; esac
 exec %q "$@"
 `
 

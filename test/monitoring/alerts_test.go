@@ -58,7 +58,7 @@ func TestAlerts_UnjoinedNode_IsCriticalOnlyWithRoleProxy(t *testing.T) {
 func TestElectionMetric_UnlistedName_HasSeriesButNoAlert(t *testing.T) {
 	t.Parallel()
 	testenv.Require(t, "prometheus")
-	flags := []string{"--ops-addr", "127.0.0.1:0"}
+	flags := []string{"--ops-addr", "127.0.0.1:0", "--peer-insecure"}
 	cluster := testcluster.Start(t, 1, flags...)
 	voter := cluster.Nodes[0]
 	proxy := cluster.AddNode("proxy",

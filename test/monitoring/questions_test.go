@@ -76,7 +76,7 @@ func TestQuestions_Dashboard_ReturnsExpectedValues(t *testing.T) {
 	t.Parallel()
 	testenv.Require(t, "prometheus")
 	testenv.Require(t, "curl")
-	flags := []string{"--ops-addr", "127.0.0.1:0", "--metrics-names", "curl,stream,run,order-*,mail"}
+	flags := []string{"--ops-addr", "127.0.0.1:0", "--peer-insecure", "--metrics-names", "curl,stream,run,order-*,mail"}
 	cluster := testcluster.Start(t, 1, flags...)
 	flags = append(append(flags, testcluster.JoinArgs(cluster.Nodes[0])...), "--role", "proxy", "--bootstrap-expect", "1")
 	a := application{sidecar: cluster.AddNode("sidecar", flags...)}

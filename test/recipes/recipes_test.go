@@ -78,7 +78,7 @@ func runPage(t *testing.T, p page, atLeast int) {
 func startWithOneVoter(t *testing.T) *testcluster.Cluster {
 	t.Helper()
 	cluster := testcluster.NewEmptyCluster(t)
-	args := []string{"--bootstrap-expect", "1", "--voters", "1"}
+	args := []string{"--bootstrap-expect", "1", "--voters", "1", "--peer-insecure"}
 	voter := cluster.AddNode("n1", args...)
 	args = slices.Concat(args, []string{"--cluster-state", "existing"}, testcluster.JoinArgs(voter))
 	cluster.AddNode("n2", args...)

@@ -569,7 +569,7 @@ func TestDetail_ResponseOmitsHolders_ShowsTotal(t *testing.T) {
 // as a problem, but an unreachable cluster must be.
 func TestPage_OnProxy_ShowsClusterState(t *testing.T) {
 	t.Parallel()
-	g := testcluster.Start(t, 1)
+	g := testcluster.Start(t, 1, "--peer-insecure")
 	n := g.Nodes[0]
 	proxy := g.AddNode("web-7", append([]string{"--role", "proxy", "--bootstrap-expect", "1"}, testcluster.JoinArgs(n)...)...)
 	proxy.Start()
@@ -591,7 +591,7 @@ func TestPage_OnProxy_ShowsClusterState(t *testing.T) {
 
 func TestPage_QuorumLoss_OtherProxyIsUnknown(t *testing.T) {
 	t.Parallel()
-	g := testcluster.Start(t, 1)
+	g := testcluster.Start(t, 1, "--peer-insecure")
 	voter := g.Nodes[0]
 	flags := append([]string{"--role", "proxy", "--bootstrap-expect", "1"}, testcluster.JoinArgs(voter)...)
 	here, other := g.AddNode("web-7", flags...), g.AddNode("web-8", flags...)
