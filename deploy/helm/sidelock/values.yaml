@@ -31,15 +31,14 @@ global: {}
   # imagePullSecrets: [registry-credentials]   # added to imagePullSecrets; {name: …} works too
 
 cluster:
-  # How many pods bootstrap the cluster. While the state is "new", it must be more than half of the replicas of the
-  # workload that votes. Proxies do not count. See "Scaling" in README.md.
+  # How many pods bootstrap the cluster. At that time, it must be more than half of the replicas of the workload that
+  # votes. Proxies do not count. See "Scaling" in README.md.
   bootstrapExpect: 3
   # Three voters tolerate one failure, and five tolerate two.
   voters: 3
-  # Set this to "existing" once a cluster with persistent volumes is running. Pods that all lose their volumes then
-  # wait for you, instead of bootstrapping a new cluster that grants locks that are still in use. Keep it
-  # "new" for a Deployment whose sidecars vote.
-  state: new
+  # With "init", only the first installation or `sidelock init` creates a cluster on empty volumes. "new" means the same.
+  # With "existing", the pods only ever join a cluster. See "Initialization" in README.md.
+  state: init
   # Timeouts for one rack (fast), one data center (lan) or several regions (wan).
   raftTiming: lan
 

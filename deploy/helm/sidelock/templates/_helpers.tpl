@@ -43,6 +43,10 @@ shortened and ends in a hash, so that names that differ only at the end stay dis
 {{- .Values.peerSecret.existingSecret | default (printf "%s-peer" (include "sidelock.fullname" .)) }}
 {{- end }}
 
+{{- define "sidelock.initRecordName" -}}
+{{ include "sidelock.fullname" . }}-init
+{{- end }}
+
 {{- define "sidelock.tlsSecretName" -}}
 {{- .Values.tls.existingSecret | default (printf "%s-tls" (include "sidelock.fullname" .)) }}
 {{- end }}
@@ -134,13 +138,28 @@ single object also means "not found". A list tells the two apart, because even a
 {{- if lookup "v1" "Service" .Release.Namespace (include "sidelock.peerServiceName" .) }}true{{ end }}
 {{- end }}
 
+{{/*
+Returns "true" if this run is a first installation, which lets voters with empty volumes create the cluster. An earlier
+installation has left its record behind, unless it was deleted completely, along with the generated peer secret.
+*/}}
+{{- define "sidelock.permitsInit" -}}
+{{- if and (ne .Values.cluster.state "existing") (include "sidelock.connected" .) (not (include "sidelock.installed" .)) }}
+  {{- $record := lookup "v1" "ConfigMap" .Release.Namespace (include "sidelock.initRecordName" .) }}
+  {{- $peerSecret := lookup "v1" "Secret" .Release.Namespace (include "sidelock.peerSecretName" .) }}
+  {{- if not (and $record (or $peerSecret .Values.peerSecret.existingSecret)) }}true{{ end }}
+{{- end }}
+{{- end }}
+
 {{/* Returns "true" if any version of this chart created an object. Takes a list of the context and the object. */}}
 {{- define "sidelock.isFromChart" -}}
 {{- $label := dig "metadata" "labels" "helm.sh/chart" "" (last .) }}
 {{- if regexMatch (printf `^%s-v?\d+\.` (first .).Chart.Name) $label }}true{{ end }}
 {{- end }}
 
-{{/* Fails unless the replicas can bootstrap one cluster but not two. Takes a list of the context and the count. */}}
+{{/*
+Fails unless the replicas can bootstrap one cluster but not two. Takes a list of the context, the kind of the workload
+and the count.
+*/}}
 {{- define "sidelock.checkReplicas" -}}
 {{- $ := first . }}
 {{- $replicas := last . | int }}
@@ -151,10 +170,14 @@ single object also means "not found". A list tells the two apart, because even a
   {{- fail (printf "%d replicas are too few for cluster.bootstrapExpect and cluster.voters; run at least %d%s"
     $replicas $needed $alternative) }}
 {{- end }}
-{{- if and (ge $replicas (mul 2 $expect)) (eq $.Values.cluster.state "new") (not (include "sidelock.installed" $)) }}
-  {{- fail (print $replicas " replicas could bootstrap two clusters. For a new cluster or a Deployment, set "
-    "cluster.bootstrapExpect to at least " (div $replicas 2 | add1) $alternative ". For a StatefulSet that is already "
-    "running, set cluster.state=existing instead") }}
+{{- $bootstraps := include "sidelock.permitsInit" $ }}
+{{- /* The voters of a Deployment are ephemeral, so they need no permission. */}}
+{{- if eq (index . 1) "Deployment" }}
+  {{- $bootstraps = and (ne $.Values.cluster.state "existing") (not (include "sidelock.installed" $)) }}
+{{- end }}
+{{- if and $bootstraps (ge $replicas (mul 2 $expect)) }}
+  {{- fail (printf "%d replicas could bootstrap two clusters; set cluster.bootstrapExpect to at least %d%s"
+    $replicas (div $replicas 2 | add1) $alternative) }}
 {{- end }}
 {{- end }}
 

@@ -12,14 +12,14 @@ values that would avoid it.
 {{- end }}
 
 {{/*
-The header of a Secret that Helm creates but does not manage. Because it is a hook, a rollback does not undo its
-rotation, and an uninstallation keeps it along with the volumes. Helm replaces a hook that it finds in the output, so
-render it only if it is missing or outdated. Takes a list of the context and the name, and ends with the annotations.
+The header of an object that Helm creates but does not manage. Because it is a hook, a rollback does not revert it, and
+an uninstallation keeps it along with the volumes. Helm replaces a hook that it finds in the output, so render it only
+if it is missing or outdated. Takes a list of the context, the kind and the name, and ends with the annotations.
 */}}
-{{- define "sidelock.unmanagedSecret" -}}
+{{- define "sidelock.unmanagedObject" -}}
 {{- $ := first . -}}
 apiVersion: v1
-kind: Secret
+kind: {{ index . 1 }}
 metadata:
   name: {{ last . }}
   namespace: {{ $.Release.Namespace | quote }}

@@ -29,7 +29,7 @@
     " --from-file=peer.secret=/dev/stdin") }}
 {{- end }}
 ---
-{{ include "sidelock.unmanagedSecret" (list . $peerName) }}
+{{ include "sidelock.unmanagedObject" (list . "Secret" $peerName) }}
 type: Opaque
 data:
   peer.secret: {{ printf "%s\n" (randBytes 32) | b64enc }}
@@ -45,7 +45,7 @@ data:
 {{- else }}
 {{- $ca = genCA $caName 7300 }}
 ---
-{{ include "sidelock.unmanagedSecret" (list . $caName) }}
+{{ include "sidelock.unmanagedObject" (list . "Secret" $caName) }}
 type: kubernetes.io/tls
 data:
   tls.crt: {{ b64enc $ca.Cert }}
@@ -66,7 +66,7 @@ data:
 {{- end }}
 {{- $cert := genSignedCert $name $ips $dnsNames 3650 $ca }}
 ---
-{{ include "sidelock.unmanagedSecret" (list . $tlsName) }}
+{{ include "sidelock.unmanagedObject" (list . "Secret" $tlsName) }}
     sidelock-hosts: {{ quote $hosts }}
 type: kubernetes.io/tls
 data:

@@ -1,7 +1,7 @@
 {{- if include "sidelock.runsVoters" . }}
 {{- $name := include "sidelock.fullname" . }}
 {{- $replicas := int .Values.replicaCount }}
-{{- include "sidelock.checkReplicas" (list . $replicas) }}
+{{- include "sidelock.checkReplicas" (list . "StatefulSet" $replicas) }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -61,6 +61,7 @@ spec:
       volumes:
         {{- $peer := list "sidelock-peer" (include "sidelock.peerSecretName" .) "peer.secret" }}
         - {{ include "sidelock.secretVolume" $peer | indent 10 | trim }}
+        - {{ include "sidelock.initVolume" . | indent 10 | trim }}
         {{- if eq .Values.mode "central" }}
         {{- range list
           (list "sidelock-tls" (include "sidelock.tlsSecretName" .) "tls.crt" "tls.key")
