@@ -25,7 +25,8 @@ spec:
         - {name: SIDELOCK_ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
         - {name: GOMEMLIMIT, value: 358MiB}
         ports: [{name: sidelock-ops, containerPort: 5627}]
-        startupProbe: {httpGet: {path: "/readyz?fail_open=1", port: 5627}, periodSeconds: 1, failureThreshold: 3600}
+        startupProbe: {httpGet: {path: "/readyz?fail_open=1", port: 5627}, periodSeconds: 1,
+          failureThreshold: 2147483647} # never restarts a waiting node
         livenessProbe: {httpGet: {path: /livez, port: 5627}, timeoutSeconds: 5, failureThreshold: 6,
           terminationGracePeriodSeconds: 5}
         resources: {requests: {cpu: 100m, memory: 32Mi}, limits: {memory: 512Mi}}

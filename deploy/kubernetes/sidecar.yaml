@@ -24,7 +24,8 @@ spec:
         - {name: GOMEMLIMIT, value: 358MiB}
         ports: [{name: sidelock-ops, containerPort: 5627}]
         lifecycle: {preStop: {exec: {command: [/sidelock, leave]}}}
-        startupProbe: {httpGet: {path: "/readyz?fail_open=1", port: 5627}, periodSeconds: 1, failureThreshold: 3600}
+        startupProbe: {httpGet: {path: "/readyz?fail_open=1", port: 5627}, periodSeconds: 1,
+          failureThreshold: 2147483647} # never restarts a waiting node
         readinessProbe: {httpGet: {path: "/readyz?stable=1&fail_open=1", port: 5627}, periodSeconds: 5,
           initialDelaySeconds: 10} # by then, the sidecar can replace a voter
         livenessProbe: {httpGet: {path: /livez, port: 5627}, timeoutSeconds: 5, failureThreshold: 6,

@@ -40,7 +40,8 @@ spec:
         - {name: SIDELOCK_ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
         - {name: GOMEMLIMIT, value: 358MiB}
         ports: [{name: sidelock-ops, containerPort: 5627}]
-        startupProbe: {httpGet: {path: /readyz, port: 5627}, periodSeconds: 1, failureThreshold: 3600}
+        startupProbe: {httpGet: {path: /readyz, port: 5627}, periodSeconds: 1,
+          failureThreshold: 2147483647} # never restarts a waiting node
         readinessProbe: {httpGet: {path: "/readyz?stable=1", port: 5627}, periodSeconds: 5,
           initialDelaySeconds: 10} # pauses a rollout, so that the cluster can stabilize
         livenessProbe: {httpGet: {path: /livez, port: 5627}, timeoutSeconds: 5, failureThreshold: 6,

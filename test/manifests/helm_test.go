@@ -194,6 +194,7 @@ var chartMutations = []mutation{
 	{"secret", "sidelock", "templates/secrets.yaml", "  peer.secret:", "  secret:"},
 	{"mesh", "sidelock", "templates/_pod.tpl", "5625,5626,5627", "5626,5627"},
 	{"service-monitor", "sidelock", "templates/servicemonitor.yaml", "targetPort: 5627", "targetPort: 5625"},
+	{"service-monitor", "sidelock", "templates/servicemonitor.yaml", "publishNotReadyAddresses: true", ""},
 }
 
 func TestRules_DetectViolationsInChart(t *testing.T) {

@@ -121,6 +121,7 @@ var mutations = []mutation{
 	{"probes", "cronjob", cronJobFile, "path: /livez", "path: /readyz"},
 	{"probes", "cronjob", cronJobFile, "path: /readyz", "path: '/readyz?fail_open=1'"},
 	{"probes", "voters", votersFile, "stable=1", "stable=1&fail_open=1"},
+	{"probes", "voters", votersFile, "2147483647", "3600"},
 	{"leave", "deployment", sidecarFile, "preStop", "postStart"},
 	{"grace", "voters", votersFile, "DRAIN_TIMEOUT, value: 0s", "DRAIN_TIMEOUT, value: 25s"},
 	{"images", "deployment", sidecarFile, "sidelock:1.0.0", "sidelock:latest"},

@@ -400,6 +400,9 @@ func checkServiceMonitor(m *manifest, _ serverFacts, errorf reportFunc) {
 		for _, s := range m.services {
 			if selectorMatches(&monitor.Spec.Selector, s.Labels) {
 				ports = append(ports, s.Spec.Ports...)
+				if !s.Spec.PublishNotReadyAddresses {
+					errorf("Service %s hides the nodes that wait for a cluster, whose alerts must fire", s.Name)
+				}
 			}
 		}
 		endpoints := monitor.Spec.Endpoints

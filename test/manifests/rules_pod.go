@@ -2,6 +2,7 @@ package manifests
 
 import (
 	"cmp"
+	"math"
 	"path"
 	"slices"
 	"strconv"
@@ -48,7 +49,7 @@ func checkSettings(m *manifest, f serverFacts, errorf reportFunc) {
 }
 
 // checkProbes checks that the probes target --ops-addr. The startup probe lets the application start as soon as it
-// can acquire locks. The readiness probe also makes a rolling update wait for the other voters.
+// can acquire locks, and never gives up. The readiness probe also makes a rolling update wait for the other voters.
 // Both fail open, except in jobs and on voters with volumes.
 func checkProbes(w workload, errorf reportFunc) {
 	c := w.sidecar()
@@ -79,6 +80,9 @@ func checkProbes(w workload, errorf reportFunc) {
 			errorf("%s: the %s probe requests %s on port %s, want %s on the port of --ops-addr %s", w.name, p.what, get.Path,
 				get.Port.String(), p.path, w.flagValue("ops-addr"))
 		}
+	}
+	if p := c.StartupProbe; p != nil && p.FailureThreshold != math.MaxInt32 {
+		errorf("%s: the startup probe restarts a waiting node after %d failures", w.name, p.FailureThreshold)
 	}
 }
 

@@ -102,12 +102,12 @@ securityContext:
 
 # In each probe, another handler such as exec replaces httpGet. For sidecars without a persistent volume, except in
 # jobs, the chart adds fail_open=1 to /readyz, so that a lost quorum does not keep the application from starting.
-# The first bootstrap waits for all pods to be scheduled, so the startup probe allows an hour.
+# A node may have to wait for an operator, and a restart would not help it, so the startup probe never gives up.
 startupProbe:
   enabled: true
   httpGet: {path: /readyz, port: ops}
   periodSeconds: 1
-  failureThreshold: 3600
+  failureThreshold: 2147483647
 # Only this probe pauses a rolling update: it waits for the voter that the update has stopped, and the chart raises its
 # initialDelaySeconds to at least 10. Proxies do not have it.
 readinessProbe:

@@ -57,6 +57,10 @@ other replaces the default httpGet. A proxy has no readiness probe, because its 
     {{- if and $.failOpen (hasPrefix "/readyz" $path) (not (contains "fail_open" $path)) }}
       {{- $_ := set $probe.httpGet "path" (print $path (contains "?" $path | ternary "&" "?") "fail_open=1") }}
     {{- end }}
+    {{- /* --reuse-values keeps the default of earlier charts, which would restart a waiting node every hour. */}}
+    {{- if and (eq $name "startupProbe") (eq (int $probe.failureThreshold) 3600) }}
+      {{- $_ := set $probe "failureThreshold" 2147483647 }}
+    {{- end }}
     {{- /* The delay pauses a rollout after each pod, so that the cluster can stabilize. */}}
     {{- if eq $name "readinessProbe" }}
       {{- $_ := set $probe "initialDelaySeconds" (max 10 ($probe.initialDelaySeconds | default 0)) }}
