@@ -185,12 +185,10 @@ auth:
   # A Secret whose key "keys.yaml" is a complete auth file. If this is set, auth.keys is ignored.
   existingSecret: ""
   # API keys by name. The chart generates each key into the Secret FULLNAME-key-NAME, unless you provide its sha256.
-  # A name has at most 31 characters. To remove the default key, set admin.enabled to false.
-  keys:
-    admin:
-      enabled: true
-      verbs: [read, write, admin]
-      prefixes: ["*"]
+  # A name has at most 31 characters. To remove a key, set its field enabled to false. Unless you do that, the chart
+  # generates the key helm-test, which allows only the lock of `helm test`.
+  keys: {}
+    # admin: {enabled: true}    # full access, unless you set verbs or prefixes; stays until you disable it
     # web:
     #   verbs: [read, write]
     #   prefixes: [web]         # matches web, web.7, web/7 and web:7

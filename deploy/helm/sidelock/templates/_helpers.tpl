@@ -98,10 +98,11 @@ https://{{ include "sidelock.fullname" . }}.{{ .Release.Namespace }}.svc:5625
 {{- concat $own (.Values.tls.extraHosts | default list) | uniq | join "," }}
 {{- end }}
 
-{{/* Returns "true" if the chart generates an API key named admin. */}}
-{{- define "sidelock.generatesAdminKey" -}}
-{{- $admin := (include "sidelock.enabledKeys" . | fromYaml).admin }}
-{{- if and (not .Values.auth.existingSecret) $admin (include "sidelock.generatesKey" $admin) }}true{{ end }}
+{{/* Returns "true" if the chart generates an API key. Takes a list of the context and the key's name. */}}
+{{- define "sidelock.generatesKeyNamed" -}}
+{{- $ := first . }}
+{{- $key := get (include "sidelock.enabledKeys" $ | fromYaml) (last .) }}
+{{- if and (not $.Values.auth.existingSecret) $key (include "sidelock.generatesKey" $key) }}true{{ end }}
 {{- end }}
 
 {{- define "sidelock.labels" -}}

@@ -1,10 +1,15 @@
+{{/* Returns "true" if the chart may generate secrets. */}}
+{{- define "sidelock.canGenerate" -}}
+{{- if or .Values.generateSecretsOffline (include "sidelock.connected" .) }}true{{ end }}
+{{- end }}
+
 {{/*
 Fails if the chart would generate a secret without knowing whether one exists. Takes a list of the context and the
 values that would avoid it.
 */}}
 {{- define "sidelock.checkCanGenerate" -}}
 {{- $ := first . }}
-{{- if and (last .) (not $.Values.generateSecretsOffline) (not (include "sidelock.connected" $)) }}
+{{- if and (last .) (not (include "sidelock.canGenerate" $)) }}
   {{- fail (print "cannot generate secrets without a connection to Kubernetes (helm template, Argo CD, "
     "--dry-run=client), because every run would replace them and disconnect the running pods. Provide your own with "
     (join ", " (last .)) ". To only preview the manifests, set generateSecretsOffline=true") }}
@@ -78,6 +83,20 @@ Running pods ignore such a file, so the upgrade would succeed without revoking a
     {{- if eq (toDate (contains "T" . | ternary "2006-01-02T15:04:05Z07:00" "2006-01-02") .).Year 1 }}
       {{- fail (printf "auth.keys.%s.expires: %s is not a valid date or time" $key.name .) }}
     {{- end }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
+{{/*
+Returns "true" if the release has a generated key named admin with the default permissions. Earlier charts created it
+without an entry in the user's values. A restricted key does not count, because keeping it would widen its permissions.
+*/}}
+{{- define "sidelock.hasFullAccessKey" -}}
+{{- if lookup "v1" "Secret" .Release.Namespace (printf "%s-key-admin" (include "sidelock.fullname" .)) }}
+  {{- $auth := lookup "v1" "Secret" .Release.Namespace (printf "%s-auth" (include "sidelock.fullname" .)) }}
+  {{- $default := set (include "sidelock.keyDefaults" . | fromYaml).admin "name" "admin" }}
+  {{- range dig "data" "keys.yaml" "" $auth | b64dec | fromYaml | dig "keys" list }}
+    {{- if deepEqual (omit . "sha256") $default }}true{{ end }}
   {{- end }}
 {{- end }}
 {{- end }}

@@ -16,11 +16,29 @@ templates in this file therefore let the user remove each default without null. 
 {{- toYaml $result }}
 {{- end }}
 
-{{/* Returns the entries of auth.keys that are enabled. */}}
+{{/*
+Returns the permissions that the keys with these names have by default. They are not in values.yaml, because a default
+there could not be told from the user's choice, and --reuse-values would ignore it.
+*/}}
+{{- define "sidelock.keyDefaults" -}}
+admin: {verbs: [read, write, admin], prefixes: ["*"]}
+helm-test: {verbs: [read, write], prefixes: [helm-test]}
+{{- end }}
+
+{{/* Returns the enabled API keys: the entries of auth.keys, and those that the chart adds if they have no entry. */}}
 {{- define "sidelock.enabledKeys" -}}
+{{- $entries := dict }}
+{{- if eq .Values.mode "central" }}
+  {{- if include "sidelock.canGenerate" . }}{{ $_ := set $entries "helm-test" dict }}{{ end }}
+  {{- if include "sidelock.hasFullAccessKey" . }}{{ $_ := set $entries "admin" dict }}{{ end }}
+{{- end }}
+{{- range $name, $key := .Values.auth.keys }}{{ $_ := set $entries $name $key }}{{ end }}
+{{- $defaults := include "sidelock.keyDefaults" . | fromYaml }}
 {{- $keys := dict }}
-{{- range $name, $key := .Values.auth.keys }}
-  {{- if and $key (dig "enabled" true $key) }}{{ $_ := set $keys $name (omit $key "enabled") }}{{ end }}
+{{- range $name, $key := $entries }}
+  {{- if and (kindIs "map" $key) (dig "enabled" true $key) }}
+    {{- $_ := set $keys $name (merge (omit $key "enabled") (dig $name dict $defaults)) }}
+  {{- end }}
 {{- end }}
 {{- toYaml $keys }}
 {{- end }}

@@ -28,7 +28,7 @@
 {{- end }}
 
 {{- if eq .Values.mode "sidecar" }}
-  {{- $defaultKey := dict "verbs" (list "read" "write" "admin") "prefixes" (list "*") }}
+  {{- $defaultKey := (include "sidelock.keyDefaults" . | fromYaml).admin }}
   {{- $keys := include "sidelock.enabledKeys" . | fromYaml }}
   {{- $changesAdminKey := and $keys.admin (not (deepEqual $keys.admin $defaultKey)) }}
   {{- $addsKeys := omit $keys "admin" }}

@@ -1,5 +1,5 @@
-{{- /* `helm test` acquires a lock through the Service. It needs the admin key that the chart generates. */}}
-{{- if and (eq .Values.mode "central") (include "sidelock.generatesAdminKey" .) }}
+{{- /* `helm test` acquires a lock through the Service. It needs the key that the chart generates. */}}
+{{- if and (eq .Values.mode "central") (include "sidelock.generatesKeyNamed" (list . "helm-test")) }}
 {{- $name := include "sidelock.fullname" . }}
 apiVersion: v1
 kind: Pod
@@ -37,7 +37,7 @@ spec:
         - {name: key, mountPath: /etc/sidelock/key, readOnly: true}
         - {name: ca, mountPath: /etc/sidelock/ca, readOnly: true}
   volumes:
-    {{- $keySecret := printf "%s-key-admin" $name }}
+    {{- $keySecret := printf "%s-key-helm-test" $name }}
     {{- $caSecret := .Values.tls.existingSecret | default $keySecret }}
     {{- range list (list "key" $keySecret "key") (list "ca" $caSecret "ca.crt") }}
     - {{ include "sidelock.secretVolume" . | indent 6 | trim }}
