@@ -1,5 +1,6 @@
 # An application's StatefulSet whose sidecars vote and have volumes. It needs service.yaml. This is an example to copy
-# from, because a patch would replace the application's own volume claim templates.
+# from, because a patch would replace the application's own volume claim templates. On empty volumes, the pods wait
+# for `sidelock init`.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -36,7 +37,6 @@ spec:
         args: [serve] # no flags, because `sidelock doctor` sees only the variables
         env:
         - {name: SIDELOCK_BOOTSTRAP_EXPECT, value: "3"}
-        - {name: SIDELOCK_CLUSTER_STATE, value: new}
         - {name: SIDELOCK_DRAIN_TIMEOUT, value: 0s}
         - {name: SIDELOCK_CLUSTER_NAME, value: web-sidelock}
         - {name: SIDELOCK_JOIN, value: "dns:web-sidelock:5626"}

@@ -1,4 +1,5 @@
 # Three dedicated voters with volumes. They need service.yaml, and applications join them with proxy.yaml.
+# On empty volumes, they wait for `sidelock init`.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -29,7 +30,6 @@ spec:
         args: [serve] # no flags, because `sidelock doctor` sees only the variables
         env:
         - {name: SIDELOCK_BOOTSTRAP_EXPECT, value: "3"}
-        - {name: SIDELOCK_CLUSTER_STATE, value: new}
         - {name: SIDELOCK_DRAIN_TIMEOUT, value: 0s}
         - {name: SIDELOCK_CLUSTER_NAME, value: web-sidelock}
         - {name: SIDELOCK_JOIN, value: "dns:web-sidelock:5626"}

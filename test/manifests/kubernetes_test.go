@@ -170,6 +170,7 @@ var mutations = []mutation{
 	{"first-start", "voters", votersFile, "replicas: 3", "replicas: 2"},
 	{"first-start", "deployment", applicationFile, "replicas: 3", "replicas: 6"},
 	{"first-start", "statefulset", statefulSetFile, "Policy: Parallel", "Policy: OrderedReady"},
+	{"init", "voters", votersFile, "DRAIN_TIMEOUT, value: 0s", "CLUSTER_STATE, value: new"},
 	{"rollout", "voters", votersFile, "replicas: 3", "replicas: 3\n  persistentVolumeClaimRetentionPolicy: {whenScaled: Delete}"},
 	{"rollout", "statefulset", statefulSetFile, "maxUnavailable: 1", "maxUnavailable: 2"},
 	{"rollout", "voters", votersFile, "replicas: 3", "replicas: 3\n  minReadySeconds: 10"},

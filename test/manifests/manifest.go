@@ -51,6 +51,16 @@ func (m *manifest) secretData(name string) map[string][]byte {
 	return nil
 }
 
+// configMap returns the named ConfigMap, or nil if there is none.
+func (m *manifest) configMap(name string) *corev1.ConfigMap {
+	for _, c := range m.configMaps {
+		if c.Name == name {
+			return &c
+		}
+	}
+	return nil
+}
+
 // kustomizeMu serializes calls to kustomize, which uses global variables.
 var kustomizeMu sync.Mutex
 

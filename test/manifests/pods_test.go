@@ -26,7 +26,7 @@ type cluster struct {
 	t       *testing.T
 	dir     string
 	members []string
-	objects *manifest // provides the Secrets
+	objects *manifest // provides the Secrets and ConfigMaps
 }
 
 // newCluster returns a cluster that has the peer secret and the Service for deploy/kubernetes.
@@ -63,6 +63,27 @@ func (c *cluster) start(w workload) (pods []*pod) {
 	return pods
 }
 
+// startAndInit starts voters with volumes, and creates their cluster as `kubectl exec POD -- /sidelock init` does.
+func (c *cluster) startAndInit(w workload) []*pod {
+	c.t.Helper()
+	pods := c.start(w)
+	pods[0].init()
+	return pods
+}
+
+// init runs `sidelock init` in the pod's container.
+func (p *pod) init() {
+	p.t.Helper()
+	startProcess(p.t, []string{"init"}, p.env).wantExit(startupTimeout, 0)
+}
+
+// awaitWaitingForInit waits until the pod asks for `sidelock init`, and checks that it is alive, scraped and not ready.
+func (p *pod) awaitWaitingForInit() {
+	p.t.Helper()
+	p.waitUntil("it asks for sidelock init", func() bool { return strings.Contains(p.log.String(), "run `sidelock init`") })
+	checkJSON(p.t, "[503,200,200]", p.probeStatus("startup"), p.probeStatus("liveness"), getStatus(p.ops, "/metrics"))
+}
+
 // variables returns the pod's environment. It replaces only the values that depend on Kubernetes, such as paths and
 // addresses.
 func (c *cluster) variables(w workload, name, peer string) []string {
@@ -76,7 +97,7 @@ func (c *cluster) variables(w workload, name, peer string) []string {
 		dataDir = "default-data-dir" // the manifest relies on the image
 	}
 	for _, flag := range []string{dataDir, "peer-secret-file", "api-tls-cert", "api-tls-key", "api-auth-file",
-		"api-client-ca"} {
+		"api-client-ca", "init-permit-file"} {
 		path, set := own[envForFlag(flag)]
 		if !set {
 			continue
@@ -88,6 +109,9 @@ func (c *cluster) variables(w workload, name, peer string) []string {
 		own[envForFlag(flag)] = filepath.Join(c.dir, name, m.Name, strings.TrimPrefix(path, m.MountPath))
 		if secret := w.volume(m.Name).Secret; secret != nil {
 			writeFile(c.t, own[envForFlag(flag)], string(c.objects.secretData(secret.SecretName)[filepath.Base(path)]))
+		}
+		if source := w.volume(m.Name).ConfigMap; source != nil && c.objects.configMap(source.Name) != nil {
+			writeFile(c.t, own[envForFlag(flag)], c.objects.configMap(source.Name).Data[filepath.Base(path)])
 		}
 	}
 	if want := "dns:" + c.objects.services[0].Name + ":5626"; own[envForFlag("join")] != want {
@@ -140,16 +164,21 @@ func (p *pod) terminate() {
 }
 
 // TestPods_StartedInParallel_BootstrapCluster starts all replicas in parallel, as a StatefulSet or a Deployment does.
-// Every startup probe must succeed once the cluster has bootstrapped, and a pod must stop within its grace period.
+// Voters with volumes must wait for `sidelock init`. Every startup probe must succeed once the cluster has bootstrapped,
+// and a pod must stop within its grace period.
 func TestPods_StartedInParallel_BootstrapCluster(t *testing.T) {
 	t.Parallel()
-	for _, variant := range []string{"statefulset", "deployment"} {
+	for _, variant := range []string{"voters", "statefulset", "deployment"} {
 		t.Run(variant, func(t *testing.T) {
 			t.Parallel()
 			c := newCluster(t)
 			pods := c.start(buildVariant(t, variant).workloads()[0])
 			if code := pods[0].probeStatus("liveness"); code != 200 {
 				t.Errorf("liveness probe returned %d before bootstrap", code)
+			}
+			if variant != "deployment" {
+				pods[0].awaitWaitingForInit()
+				pods[0].init()
 			}
 			for _, p := range pods {
 				p.awaitStarted()
@@ -170,7 +199,7 @@ func TestPods_StartedInParallel_BootstrapCluster(t *testing.T) {
 func TestCronJob_RunsUnderLock_SidecarExits(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	c.start(buildVariant(t, "voters").workloads()[0])
+	c.startAndInit(buildVariant(t, "voters").workloads()[0])
 	w := buildVariant(t, "cronjob").workloads()[0]
 	proxy := c.start(w)[0]
 	proxy.awaitStarted()
@@ -191,7 +220,7 @@ func TestPods_Proxy_JoinsDedicatedVoters(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	workloads := buildVariant(t, "proxy").workloads()
-	c.start(workloads[0])
+	c.startAndInit(workloads[0])
 	proxy := c.start(workloads[1])[0]
 	proxy.awaitStarted()
 	startProcess(t, []string{"run", "nightly", "--server", proxy.api(), "--", "true"}, []string{"PATH=" + os.Getenv("PATH")}).
@@ -245,7 +274,7 @@ func TestRecoverPod_OneVolume_RestoresCluster(t *testing.T) {
 	}
 	c := newCluster(t)
 	w := buildVariant(t, "voters").workloads()[0]
-	pods := c.start(w)
+	pods := c.startAndInit(w)
 	for _, p := range pods {
 		p.awaitStarted()
 	}

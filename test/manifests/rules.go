@@ -40,6 +40,7 @@ func rules() []rule {
 		{"selectors", checkSelectors},
 		{"spread", perWorkload(checkTopologySpread)},
 		{"first-start", checkBootstrapPodCount},
+		{"init", perWorkload(checkNoAutomaticBootstrap)},
 		{"rollout", checkRollout},
 		{"proxy", checkJobIsProxy},
 		{"cluster-name", perWorkload(checkClusterName)},

@@ -309,6 +309,13 @@ func checkBootstrapPodCount(m *manifest, _ serverFacts, errorf reportFunc) {
 	}
 }
 
+// checkNoAutomaticBootstrap checks that voters with empty volumes cannot create a cluster without a permission.
+func checkNoAutomaticBootstrap(w workload, errorf reportFunc) {
+	if w.flagValue("cluster-state") == "new" {
+		errorf("%s: --cluster-state new creates another cluster whenever all volumes are missing", w.name)
+	}
+}
+
 // checkRollout checks that voting pods are replaced by a rolling update that pauses after each new pod. A StatefulSet
 // must also replace one pod at a time and retain its volumes. Proxies may use any strategy.
 func checkRollout(m *manifest, _ serverFacts, errorf reportFunc) {
