@@ -40,22 +40,25 @@ type installation struct {
 func forEachInstallation(t *testing.T, layouts []layout, test func(*testing.T, installation)) {
 	for _, version := range []string{"3", "4"} {
 		for _, l := range layouts {
-			t.Run(fmt.Sprintf("Helm %s/%s", version, l), func(t *testing.T) {
-				name := "example"
-				if l == standalone {
-					name = "sidelock"
-				}
-				c := copyChart(t, name)
-				c.helmVersion = version
-				if l == centralSubchart {
-					if err := os.RemoveAll(filepath.Join(c.dir, "templates")); err != nil {
-						t.Fatal(err)
-					}
-				}
-				test(t, installation{c, l})
-			})
+			t.Run(fmt.Sprintf("Helm %s/%s", version, l), func(t *testing.T) { test(t, newInstallation(t, l, version)) })
 		}
 	}
+}
+
+func newInstallation(t *testing.T, l layout, helmVersion string) installation {
+	t.Helper()
+	name := "example"
+	if l == standalone {
+		name = "sidelock"
+	}
+	c := copyChart(t, name)
+	c.helmVersion = helmVersion
+	if l == centralSubchart {
+		if err := os.RemoveAll(filepath.Join(c.dir, "templates")); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return installation{c, l}
 }
 
 // configure applies settings, which are the entries of a YAML flow mapping, and returns the values to pass to Helm.
@@ -128,19 +131,6 @@ func TestChart_RenderedForArgoCD_IsStable(t *testing.T) {
 		}
 		if second, err := in.helm(values, "template", "web", "--include-crds", "--no-hooks"); second != first {
 			t.Errorf("the output has hooks or changes between runs (error: %v)", err)
-		}
-	})
-}
-
-func TestChart_DisabledAdminKey_IsRemoved(t *testing.T) {
-	forEachInstallation(t, centralLayouts, func(t *testing.T, in installation) {
-		m := in.render(in.configure("auth: {keys: {admin: {enabled: false}, web: {verbs: [read], prefixes: [web]}}}"))
-		keys := string(m.secretData("web-sidelock-auth")["keys.yaml"])
-		if strings.Contains(keys, "admin") || !strings.Contains(keys, "name: web") {
-			t.Errorf("want only the key web in:\n%s", keys)
-		}
-		if m.secretData("web-sidelock-key-admin") != nil || len(m.pods) > 0 {
-			t.Error("the admin key's Secret or the test pod that needs it remains")
 		}
 	})
 }

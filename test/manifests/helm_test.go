@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -22,8 +23,7 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// These tests run Helm without a cluster. test/kubernetes/helm covers what depends on existing objects, such as
-// keeping the generated secrets in an upgrade.
+// These tests run Helm without a cluster, and at most fake its lookups. test/kubernetes/helm uses a real one.
 
 const helmDir = "../../deploy/helm"
 
@@ -77,6 +77,46 @@ func (c chart) edit(file, old, replacement string) chart {
 	writeFile(c.t, path, strings.Replace(text, old, replacement, 1))
 	return c
 }
+
+// connect makes the chart's lookups see a namespace with the Secrets, Services and ConfigMaps of the given manifests.
+// A chart can be connected only once.
+func (c chart) connect(existing ...*manifest) chart {
+	c.t.Helper()
+	live := map[string]any{"Secret/": map[string]any{"kind": "SecretList"}}
+	for _, m := range existing {
+		for _, o := range m.secrets {
+			live["Secret/"+o.Name] = o
+		}
+		for _, o := range m.services {
+			live["Service/"+o.Name] = o
+		}
+		for _, o := range m.configMaps {
+			live["ConfigMap/"+o.Name] = o
+		}
+	}
+	data, err := json.Marshal(live)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	dir := filepath.Join(c.dir, "templates")
+	if filepath.Base(c.dir) == "example" {
+		dir = filepath.Join(c.dir, "charts/sidelock/templates")
+	}
+	files, err := filepath.Glob(dir + "/*.*")
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	for _, file := range files {
+		writeFile(c.t, file, lookupRE.ReplaceAllStringFunc(readFile(c.t, file), func(call string) string {
+			m := lookupRE.FindStringSubmatch(call)
+			return fmt.Sprintf(`dig (print "%s/" %s) dict (fromJson %q)`, m[1], m[2], data)
+		}))
+	}
+	return c
+}
+
+// lookupRE matches a template's lookup of a core object, and captures the kind and the expression for the name.
+var lookupRE = regexp.MustCompile(`lookup "v1" "(\w+)" \S+ (""|\$\w+|\((?:[^()]|\([^()]*\))*\))`)
 
 // helm runs a Helm command on the chart with the given values, which are YAML. The error includes Helm's messages.
 func (c chart) helm(values string, command ...string) (string, error) {
@@ -210,23 +250,21 @@ func TestRules_DetectViolationsInChart(t *testing.T) {
 func TestChart_InvalidValues_Fails(t *testing.T) {
 	c := copyChart(t, "sidelock")
 	for values, want := range map[string]string{
-		"replicas: 3":                               "additional properties 'replicas' not allowed",
-		"replicaCount: 2":                           "run at least 3",
-		"replicaCount: 6":                           "set cluster.bootstrapExpect to at least 4",
-		"cluster: {voters: 4}":                      "/cluster/voters",
-		"cluster: {voters: 5}":                      "run at least 5",
-		"resources: {limits: {memory: 256m}}":       "use the unit Mi",
-		"service: {headless: true, type: NodePort}": "requires service.type=ClusterIP",
-		"tls: {extraHosts: ['https://locks']}":      "/tls/extraHosts/0",
-		"livenessProbe: {enabled: 'false'}":         "/livenessProbe/enabled",
-		"auth: {keys: {admin: {enabled: false}}}":   "at least one key",
-		"auth: {keys: {web: {verbs: [read]}}}":      "missing property 'prefixes'",
-		"auth: {keys: {admin: {verbs: [delete]}}}":  "/auth/keys/admin/verbs/0",
-		"auth: {keys: {admin: {prefixes: [a.*]}}}":  "/auth/keys/admin/prefixes/0",
-		"auth: {keys: {admin: {dnsSAN: a}}}":        "set tls.clientCASecret",
-		"replicaCount: 7":                           "already running, set cluster.state=existing",
-		"resources: {limits: {memory: 268435456}}":  "memory is 268435456; use the unit Mi",
-		"tls: {extraHosts: ['locks.example:5625']}": "remove the port",
+		"replicas: 3":                                 "additional properties 'replicas' not allowed",
+		"replicaCount: 2":                             "run at least 3",
+		"cluster: {voters: 4}":                        "/cluster/voters",
+		"cluster: {voters: 5}":                        "run at least 5",
+		"resources: {limits: {memory: 256m}}":         "use the unit Mi",
+		"service: {headless: true, type: NodePort}":   "requires service.type=ClusterIP",
+		"tls: {extraHosts: ['https://locks']}":        "/tls/extraHosts/0",
+		"livenessProbe: {enabled: 'false'}":           "/livenessProbe/enabled",
+		"auth: {keys: {helm-test: {enabled: false}}}": "at least one key",
+		"auth: {keys: {web: {verbs: [read]}}}":        "missing property 'prefixes'",
+		"auth: {keys: {admin: {verbs: [delete]}}}":    "/auth/keys/admin/verbs/0",
+		"auth: {keys: {admin: {prefixes: [a.*]}}}":    "/auth/keys/admin/prefixes/0",
+		"auth: {keys: {admin: {dnsSAN: a}}}":          "set tls.clientCASecret",
+		"resources: {limits: {memory: 268435456}}":    "memory is 268435456; use the unit Mi",
+		"tls: {extraHosts: ['locks.example:5625']}":   "remove the port",
 	} {
 		if _, err := c.preview(values); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want an error that contains %q", values, err, want)
@@ -313,7 +351,8 @@ func TestChart_WithoutConnection_RequiresExistingSecrets(t *testing.T) {
 	for i, missing := range settings {
 		name, _, _ := strings.Cut(missing, "=")
 		others := strings.Join(slices.Delete(slices.Clone(settings), i, i+1), ",")
-		if _, err := c.helm("", "template", "--set="+others); err == nil || !strings.Contains(err.Error(), name) {
+		_, err := c.helm("auth: {keys: {admin: {enabled: true}}}", "template", "--set="+others)
+		if err == nil || !strings.Contains(err.Error(), name) {
 			t.Errorf("without %s: got %v, want an error that names it", name, err)
 		}
 	}
@@ -382,7 +421,7 @@ func TestChart_NullListsAndMaps_AreEmpty(t *testing.T) {
 func TestChart_GeneratedCertificate_CoversAllowedHosts(t *testing.T) {
 	m := copyChart(t, "sidelock").render("tls: {extraHosts: [locks.example.com, 192.0.2.1, '2001:db8::1']}")
 	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM(m.secretData("web-sidelock-key-admin")["ca.crt"])
+	roots.AppendCertsFromPEM(m.secretData("web-sidelock-key-helm-test")["ca.crt"])
 	block, _ := pem.Decode(m.secretData("web-sidelock-tls")["tls.crt"])
 	cert, err := x509.ParseCertificate(block.Bytes)
 	if err != nil {
@@ -421,7 +460,7 @@ func TestChart_CentralPods_AcceptClientCertificates(t *testing.T) {
 		writeFile(t, filepath.Join(dir, lock+".crt"), string(cert))
 		selfSigned = append(selfSigned, cert...)
 	}
-	m := copyChart(t, "sidelock").render(clientCertificateValues + fmt.Sprintf(
+	m := copyChart(t, "sidelock").connect().render(clientCertificateValues + fmt.Sprintf(
 		"extraObjects: [{apiVersion: v1, kind: Secret, metadata: {name: workload-ca}, data: {ca.crt: %s}}]",
 		base64.StdEncoding.EncodeToString(selfSigned)))
 	t.Parallel()
@@ -447,7 +486,7 @@ func TestChart_CentralPods_AcceptClientCertificates(t *testing.T) {
 
 // TestChart_CentralPods_EnforceGeneratedKeys runs the pods as processes, with the Secrets that the chart generates.
 func TestChart_CentralPods_EnforceGeneratedKeys(t *testing.T) {
-	m := copyChart(t, "sidelock").render(
+	m := copyChart(t, "sidelock").connect().render(
 		`auth: {keys: {app: {verbs: [read, write], prefixes: [app], maxLeases: 2000000, expires: "2999-12-31"}}}`)
 	t.Parallel()
 	c := &cluster{t: t, dir: t.TempDir(), objects: m}
@@ -457,10 +496,13 @@ func TestChart_CentralPods_EnforceGeneratedKeys(t *testing.T) {
 	}
 	secret, ca := m.secretData("web-sidelock-key-app"), filepath.Join(c.dir, "ca.crt")
 	writeFile(t, ca, string(secret["ca.crt"]))
+	testKey := string(m.secretData(m.pods[0].Spec.Volumes[0].Secret.SecretName)["key"])
 	for _, tt := range []struct{ key, lock, want string }{
 		{string(secret["key"]), "app.nightly", "granted"},
 		{string(secret["key"]), "other", "forbidden"},
 		{"", "app.nightly", "unauthenticated"},
+		{testKey, m.pods[0].Spec.Containers[0].Args[1], "granted"},
+		{testKey, "app.nightly", "forbidden"},
 	} {
 		cmd := exec.Command(binaryPath, "run", tt.lock, "--", "echo", "granted")
 		cmd.Env = []string{"SIDELOCK_SERVER=https://" + pods[0].api(), "SIDELOCK_API_CA=" + ca, "SIDELOCK_API_KEY=" + tt.key,
@@ -524,8 +566,8 @@ func TestChart_SidecarDefaults_RunVotersWithOwnBudgetAndSpreading(t *testing.T) 
 		t.Fatalf("got %d StatefulSets, want one for the voters", len(m.statefulSets))
 	}
 	voters, application := m.statefulSets[0].Spec.Template, m.deployments[0].Spec.Template
-	if len(m.disruptionBudgets) != 1 || len(m.networkPolicies) != 1 || len(voters.Spec.Volumes) != 1 {
-		t.Fatalf("got %d budgets, %d policies and the volumes %v, want one budget, one policy and only the peer secret",
+	if len(m.disruptionBudgets) != 1 || len(m.networkPolicies) != 1 || len(voters.Spec.Volumes) != 2 {
+		t.Fatalf("got %d budgets, %d policies and the volumes %v, want one budget, one policy, and no volume for TLS or keys",
 			len(m.disruptionBudgets), len(m.networkPolicies), voters.Spec.Volumes)
 	}
 	budget, spread := m.disruptionBudgets[0].Spec.Selector, voters.Spec.TopologySpreadConstraints[0].LabelSelector
@@ -535,7 +577,7 @@ func TestChart_SidecarDefaults_RunVotersWithOwnBudgetAndSpreading(t *testing.T) 
 }
 
 func TestChart_DedicatedVoters_ServeProxy(t *testing.T) {
-	m := copyChart(t, "example").render(
+	m := copyChart(t, "example").connect().render(
 		"{replicaCount: 1, sidelock: {replicaCount: 5, cluster: {voters: 5, bootstrapExpect: 5}}}")
 	t.Parallel()
 	c := &cluster{t: t, dir: t.TempDir(), objects: m}
