@@ -13,7 +13,7 @@ import (
 
 // initCommand implements `sidelock init`.
 type initCommand struct {
-	DataDir string        `flag:"data-dir" env:"" placeholder:"DIR" help:"Data directory of a node on this machine. Default: the one in $SIDELOCK_CONFIG or the image, or else that of the node at localhost:5625."`
+	adminFlags
 	Timeout time.Duration `flag:"timeout" placeholder:"TIME" default:"1m" help:"How long to wait until the cluster grants locks."`
 
 	Peer           string `flag:"peer" placeholder:"HOST:PORT" help:"Peer address of a node, to use instead of one on this machine."`
@@ -69,7 +69,7 @@ func (c *initCommand) Run(ctx context.Context, inv *invocation) error {
 		return err
 	}
 	if ctx.Err() != nil && !progress.available {
-		return ctx.Err()
+		return errors.New("interrupted before the cluster was ready" + progress.lapseWarning())
 	}
 	return progress.report(inv.out, c.Timeout)
 }
@@ -78,7 +78,7 @@ func (c *initCommand) Run(ctx context.Context, inv *invocation) error {
 type initProgress struct {
 	permitted    bool   // the node has accepted the permission
 	foundCluster bool   // the node has created or discovered a cluster at some point
-	joined       bool   // the node belongs to a cluster
+	member       bool   // the node has a replica of a cluster, which therefore exists
 	available    bool   // the node grants locks
 	state        string // the node's health, or why it is unknown; safe to print
 }
@@ -95,7 +95,7 @@ func (p *initProgress) record(r probe.Report, err error) error {
 	if r.Health.Message != "" {
 		p.state = display.ReplaceUnprintable(r.Health.Message)
 	}
-	p.joined = r.Phase == bootstrap.PhaseJoined
+	_, p.member = r.Members[r.ID]
 	switch {
 	case r.ClusterID != "":
 		p.foundCluster = true
@@ -103,9 +103,9 @@ func (p *initProgress) record(r probe.Report, err error) error {
 	case r.GivesInit:
 		p.permitted = true
 	case !p.foundCluster:
-		return fmt.Errorf("%s refuses to create a cluster, because it runs with --cluster-state existing, or is of a "+
-			"release without this command. If the cluster has run before, mount the old disks; otherwise restart the "+
-			"nodes without that setting", display.ReplaceUnprintable(r.Name))
+		return fmt.Errorf("%s refuses to create a cluster. If the cluster has run before, mount the old disks. Otherwise "+
+			"restart the nodes without --cluster-state existing; or, if this node is of a release without init, use an "+
+			"upgraded one", display.ReplaceUnprintable(r.Name))
 	}
 	return nil
 }
@@ -113,19 +113,27 @@ func (p *initProgress) record(r probe.Report, err error) error {
 // report prints the outcome, or returns it as an error.
 func (p *initProgress) report(out *printer, timeout time.Duration) error {
 	switch {
-	case p.joined && !p.permitted:
+	case (p.available || p.member) && !p.permitted:
 		out.printLine("The cluster already exists, and nothing was changed.\n%s", p.state)
 	case p.available:
 		out.printLine("The cluster is ready.\n%s", p.state)
-	case p.joined:
+	case p.member:
 		return fmt.Errorf("the cluster exists, but grants no locks after %v: %s", timeout, p.state)
 	case p.foundCluster:
-		return fmt.Errorf("no cluster was created, because other nodes still belong to one. If its data is lost, stop all "+
-			"of them, including the proxies, and run the command again. The node reports: %s", p.state)
+		return fmt.Errorf("the node has found a cluster, but cannot use it: %s. Only if all data of that cluster is lost, "+
+			"stop its remaining nodes, including the proxies, and run the command again", p.state)
 	case p.state == "":
 		return fmt.Errorf("the node has not responded within %v", timeout)
 	default:
-		return fmt.Errorf("no cluster after %v; correct this, and run the command again: %s", timeout, p.state)
+		return fmt.Errorf("no cluster after %v%s: %s", timeout, p.lapseWarning(), p.state)
 	}
 	return nil
+}
+
+// lapseWarning returns the end of a sentence if the permission outlasts the command, and "" otherwise.
+func (p *initProgress) lapseWarning() string {
+	if !p.permitted || p.foundCluster {
+		return ""
+	}
+	return fmt.Sprintf(", but the nodes may still create it within %.0f s", (2 * bootstrap.InitTTL).Seconds())
 }

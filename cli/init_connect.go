@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 
 	"github.com/sidelock/sidelock/cli/internal/flags"
+	"github.com/sidelock/sidelock/client/admin"
 	"github.com/sidelock/sidelock/internal/bootstrap"
 	"github.com/sidelock/sidelock/internal/peer"
 	"github.com/sidelock/sidelock/internal/probe"
@@ -26,8 +27,8 @@ type permanentProbeError struct{ error }
 // connect returns a prober for the node that the flags select. It is valid until ctx is done.
 func (c *initCommand) connect(ctx context.Context, inv *invocation) (stateProber, error) {
 	switch {
-	case c.Peer != "" && inv.flags.OnCommandLine("data-dir"):
-		return nil, flags.UsageError("pass either --peer or --data-dir")
+	case c.Peer != "" && (inv.flags.OnCommandLine("data-dir") || inv.flags.OnCommandLine("server")):
+		return nil, flags.UsageError("--peer cannot be combined with --data-dir or --server")
 	case c.Peer != "":
 		return c.connectToPeerPort(ctx, inv)
 	}
@@ -69,14 +70,28 @@ func (c *initCommand) connectToPeerPort(ctx context.Context, inv *invocation) (s
 	}, nil
 }
 
+// connectToAdminSocket selects the node as other administrative commands do: by --data-dir, by --server, or else by the
+// settings of serve.
 func (c *initCommand) connectToAdminSocket(inv *invocation) (stateProber, error) {
 	dir, err := inv.configuredDataDir(c.DataDir)
 	if err != nil {
 		return nil, err
 	}
+	if inv.flags.IsSet("server") && !inv.flags.OnCommandLine("data-dir") {
+		dir = ""
+	}
+	var server *admin.Admin
+	if dir == "" {
+		if err := c.requireOneServer(inv, "without --data-dir or --peer, this command"); err != nil {
+			return nil, err
+		}
+		if server, err = c.newOneShotClient(inv); err != nil {
+			return nil, err
+		}
+	}
 	return func(ctx context.Context, init bool) (r probe.Report, err error) {
 		if dir == "" {
-			dir, err = inv.askForDataDir(ctx)
+			dir, err = inv.askForDataDir(ctx, server)
 		}
 		if err == nil {
 			r, err = probeAdminSocket(ctx, dir, init)
@@ -91,22 +106,26 @@ func (c *initCommand) connectToAdminSocket(inv *invocation) (stateProber, error)
 	}, nil
 }
 
-// askForDataDir returns the data directory of the node at the default API address. If that node does not tell, it returns
-// the default of serve, provided that a node runs there.
-func (inv *invocation) askForDataDir(ctx context.Context) (string, error) {
-	api, err := inv.clientWithoutCredentials(defaultServer)
-	if err != nil {
-		return "", err
-	}
-	cluster, err := readLocal(ctx, inv, api.Cluster)
+// askForDataDir returns the data directory of the server, provided that it runs on this machine. If the default server
+// does not tell, it returns the default directory of serve, provided that a node runs there.
+func (inv *invocation) askForDataDir(ctx context.Context, server *admin.Admin) (string, error) {
+	cluster, err := readLocal(ctx, inv, server.Cluster)
 	if dir := orZero(orZero(cluster).Node.DataDir); dir != "" {
+		local, err := probeAdminSocket(ctx, dir, false)
+		switch {
+		case err != nil:
+			return "", err
+		case local.ID != cluster.Node.ID:
+			return "", permanentProbeError{fmt.Errorf("the node at %s runs on another machine: pass --peer", inv.serverURL)}
+		}
 		return dir, nil
 	}
-	if dir, _ := inv.findDataDir(""); canDialAdminSocket(ctx, dir) {
+	if dir, _ := inv.findDataDir(""); !inv.flags.IsSet("server") && canDialAdminSocket(ctx, dir) {
 		return dir, nil
 	}
-	if err == nil || !dialFailed(err) {
-		err = permanentProbeError{flags.UsageError("the node at " + defaultServer + " does not reveal its data directory: pass --data-dir")}
+	if !dialFailed(err) && !errors.Is(err, errUnresponsive) {
+		err = permanentProbeError{fmt.Errorf("the node at %s does not reveal its data directory: pass --data-dir or --peer",
+			inv.serverURL)}
 	}
 	return "", err
 }
@@ -132,7 +151,7 @@ func probeAdminSocket(ctx context.Context, dataDir string, init bool) (r probe.R
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		return r, permanentProbeError{fmt.Errorf("the node responded with %s, so its release is older than this command", resp.Status)}
+		return r, permanentProbeError{fmt.Errorf("the node responded with %s, so its release has no init: use an upgraded node", resp.Status)}
 	}
 	err = json.NewDecoder(resp.Body).Decode(&r)
 	return r, err

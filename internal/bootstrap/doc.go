@@ -28,6 +28,8 @@
 //     do not pass it on, or it could circulate for ever. No other node gives it, whatever its settings.
 //   - The permission is in memory only, lapses after InitTTL, and ends when the node finds or creates a cluster. It
 //     therefore cannot create a second cluster later.
+//   - A node with Config.DefersToInit needs no permission, but proposes no list while another node waits for it. That node
+//     expects persistent data, and would join the empty cluster.
 //   - The permission only decides who takes part. The rules below make sure that there is one cluster, however many
 //     nodes give it. A node that gains or loses it restarts the StabilityWindow.
 //

@@ -96,22 +96,42 @@ func TestInit_NodeMissing_PermissionLapses(t *testing.T) {
 	})
 }
 
-// The fourth node gives the permission, but is not needed for the cluster, and so keeps running when its disks are lost.
-func TestInit_DisksLostRightAfterward_PermissionIsUsedUp(t *testing.T) {
+// The fourth node gives the permission, but only joins. The first one gives it too, and is an initial member.
+func TestInit_ClusterExists_PermissionIsUsedUp(t *testing.T) {
 	runSim(t, func(t *testing.T, w *simNetwork) {
 		addWaitingNodes(w, 4)
 		startAll(t, w)
+		w.nodes[0].running().Init()
 		w.nodes[3].runInitFor(time.Minute)
 		if !w.awaitBootstrapped(3, time.Second) {
 			t.Fatal(w.nodes[3].waitReason())
 		}
-		w.nodes[3].running().Init() // a retry changes nothing
-		for _, n := range w.nodes[:3] {
-			n.wipe()
-			n.start(t)
+		for _, n := range w.nodes {
+			b := n.running()
+			b.Init() // a retry
+			b.HandleProbe(Status{ProtocolVersion: ProtocolVersion, ID: "n_x", Address: addrOf(9), Phase: PhaseFresh, GivesInit: true})
+			if err := b.RetractPromise(); err != nil { // as when the cluster is lost
+				t.Fatal(err)
+			}
+			if s := b.Status(); s.GivesInit || !s.AwaitsInit {
+				t.Errorf("%s still has the permission", s.ID)
+			}
 		}
-		w.nodes[3].running().abandonFailedJoin()
-		assertAllAwaitInit(t, w.nodes[:3]...)
+	})
+}
+
+func TestInit_EnoughEphemeralNodes_WaitWithPersistentOne(t *testing.T) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
+		addWaitingNodes(w, 4)
+		for _, n := range w.nodes[:3] {
+			n.cfg.NeedsInit, n.cfg.DefersToInit = false, true
+		}
+		startAll(t, w)
+		assertAllAwaitInit(t, w.nodes...)
+		w.nodes[3].runInitFor(time.Minute)
+		if !w.awaitBootstrapped(3, time.Second) {
+			t.Error(w.nodes[0].waitReason())
+		}
 	})
 }
 

@@ -61,7 +61,7 @@ func TestInit_AllDisksMissing_NodesWaitAndOldDisksResume(t *testing.T) {
 	parallel(t)
 	g := startWaitingNodes(t)
 	n := g.Nodes[0]
-	wantInit(t, n, 0, "The cluster is ready", "--data-dir", n.Dir)
+	wantInit(t, n, 0, "The cluster is ready", "--server", n.API)
 	held := n.Post("/v1/locks/nightly", "owner", "first", "ttl", "1h").Want(t, 201)
 	runRound(t, n, "report", 0, "round", "monday")
 	n.Put("/v1/values/import", "value", "4200").Want(t, 200)
@@ -254,6 +254,15 @@ func TestInit_EphemeralAndStandaloneNodes_NeedNone(t *testing.T) {
 		}
 		g.AwaitReady()
 	}
+}
+
+func TestInit_EphemeralNodesBesidePersistentOne_Wait(t *testing.T) {
+	parallel(t)
+	g := testcluster.NewUnstarted(t, 2, "--bootstrap-expect", "1")
+	g.Nodes[0].Env, g.Nodes[1].Env = []string{testcluster.DefaultClusterState}, []string{testcluster.DefaultClusterState}
+	g.Nodes[0].Start()
+	g.Nodes[1].Start("--ephemeral")
+	awaitReadinessDetail(t, g.Nodes[1], initAdvice)
 }
 
 func TestStandalone_MisspelledVariable_IsRefusedOnlyWithoutData(t *testing.T) {

@@ -43,6 +43,7 @@ type Config struct {
 	BootstrapImmediately bool // bootstrap as soon as BootstrapExpect nodes are found
 	JoinOnly             bool // join an existing cluster; never bootstrap, nor permit other nodes to
 	NeedsInit            bool // bootstrap only with the permission of `sidelock init`
+	DefersToInit         bool // do not bootstrap while another node waits for that permission
 
 	OnClusterReplaced func()              // called when this proxy has switched to another cluster
 	OnConfigChange    func(kind string)   // called after this node, as leader, has changed the configuration
