@@ -8,11 +8,11 @@ socket=
 [ -n "${SIDELOCK_SERVER:-}" ] || socket=direct
 while read -r lease </proc/sys/kernel/random/uuid; do
   until
-    curl -sN --noproxy '*' -H "Sidelock-Socket: $socket" -X POST \
-      "${server%/}/v1/elections/scheduler/hold?owner=$name&value=$name&lease=$lease" | {
+    # Anyone who knows the lease ID can resign on this replica's behalf, so keep it out of curl's arguments and the log.
+    echo "Sidelock-Lease: $lease" | curl -sN --noproxy '*' -H @- -H "Sidelock-Socket: $socket" -X POST \
+      "${server%/}/v1/elections/scheduler/hold?owner=$name&value=$name" | {
       last=
       while read -r line; do
-        # Anyone who knows the lease ID can resign on this replica's behalf, so keep it out of the log.
         case $line in *"$lease"*) line="${line%%"$lease"*}hidden${line#*"$lease"}" ;; esac
         case $line in
           "$last" | *'"event":"keepalive"'*) ;;

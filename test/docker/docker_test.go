@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -347,6 +348,17 @@ func (p *composeProject) awaitQueryResult(query, want string) {
 	})
 }
 
+// wantNoLeaseInArguments checks the process list of a campaigning application, which every user of the machine can read.
+func (p *composeProject) wantNoLeaseInArguments(app string) {
+	p.t.Helper()
+	processes := mustRun(p.t, "docker", "top", p.containers(app)[0], "-ww", "-o", "pid,args")
+	if !strings.Contains(processes, "/hold") || uuidRE.MatchString(processes) {
+		p.t.Errorf("want a campaign without a lease ID in its arguments, got:\n%s", processes)
+	}
+}
+
+var uuidRE = regexp.MustCompile(`[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}`)
+
 // composeCommand returns the command that runs Docker Compose on this machine.
 func composeCommand(t *testing.T) []string {
 	t.Helper()
@@ -422,6 +434,7 @@ func testCompose(t *testing.T) {
 	n := strings.TrimPrefix(first, "web-")
 	witness := "app-" + map[string]string{"1": "2", "2": "3", "3": "1"}[n]
 	p.awaitLog("app-"+n, first+" is the leader")
+	p.wantNoLeaseInArguments("app-" + n)
 	p.mustCompose("kill", "sidecar-"+n)
 	p.awaitLog("app-"+n, first+" is disconnected from the sidecar and is not leading")
 	second := p.awaitLeader(witness, first)
