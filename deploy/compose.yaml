@@ -10,7 +10,6 @@ x-pod: &pod
 
 x-sidecar: &sidecar
   image: ${SIDELOCK_IMAGE:-sidelock}
-  build: ..
   depends_on:
     secret:
       condition: service_completed_successfully
@@ -55,16 +54,19 @@ services:
 
   sidecar-1:
     <<: *sidecar
+    build: .. # only here, because concurrent builds of one tag can fail
     network_mode: service:pod-1
     environment: {<<: *settings, SIDELOCK_NODE: web-1}
     volumes: [secret:/secret:ro, data-1:/data]
   sidecar-2:
     <<: *sidecar
+    pull_policy: never # sidecar-1 provides the image
     network_mode: service:pod-2
     environment: {<<: *settings, SIDELOCK_NODE: web-2}
     volumes: [secret:/secret:ro, data-2:/data]
   sidecar-3:
     <<: *sidecar
+    pull_policy: never
     network_mode: service:pod-3
     environment: {<<: *settings, SIDELOCK_NODE: web-3}
     volumes: [secret:/secret:ro, data-3:/data]

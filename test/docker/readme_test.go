@@ -69,7 +69,7 @@ func testReadme(t *testing.T, source string) {
 	t.Parallel()
 	testenv.Require(t, "bash")
 	shell := newComposeShell(t, source)
-	t.Cleanup(func() { shell.mustRun("docker compose down -v --timeout 5") })
+	t.Cleanup(func() { shell.mustRun("docker compose down -v --timeout 5 && docker image rm " + readmeImage) })
 
 	for _, step := range strings.Split("\n"+readmeBlock(t, "console compose"), "\n$ ")[1:] {
 		command, want, _ := strings.Cut(step, "\n")
@@ -99,6 +99,9 @@ func matchesPage(page, output string) bool {
 	return regexp.MustCompile("^" + pattern + "$").MatchString(compact.Replace(output))
 }
 
+// readmeImage exists only once Compose has built it, as on a reader's machine. An attempt to pull it fails.
+const readmeImage = "127.0.0.1:1/sidelock:test-readme"
+
 // composeShell runs command lines that call Docker Compose, in a project of its own and on a free port.
 type composeShell struct {
 	t        *testing.T
@@ -110,9 +113,8 @@ type composeShell struct {
 func newComposeShell(t *testing.T, dir string) *composeShell {
 	// With the build arguments of buildImage, "up --build" finds every step in the build cache.
 	build := fmt.Sprintf("{build: {context: .., args: {VERSION: %s, COMMIT: %q}}}", version, commit)
-	services := fmt.Sprintf("services: {sidecar-1: %[1]s, sidecar-2: %[1]s, sidecar-3: %[1]s}", build)
 	override := filepath.Join(t.TempDir(), "override.yaml")
-	if err := os.WriteFile(override, []byte(services), 0o644); err != nil {
+	if err := os.WriteFile(override, []byte("services: {sidecar-1: "+build+"}"), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	compose := strings.Join(composeCommand(t), " ")
@@ -124,7 +126,7 @@ func newComposeShell(t *testing.T, dir string) *composeShell {
 			fmt.Sprintf("COMPOSE_PROJECT_NAME=sidelockreadme%d", os.Getpid()),
 			"DOCKER_BUILDKIT=0",
 			"PROMETHEUS_PORT=0",
-			"SIDELOCK_IMAGE=" + image,
+			"SIDELOCK_IMAGE=" + readmeImage,
 		},
 		// Compose 1 needs -T to run a command without a terminal.
 		replacer: strings.NewReplacer("docker compose exec", compose+" exec -T", "docker compose", compose),

@@ -15,6 +15,8 @@ const composePath = "../../deploy/compose.yaml"
 // composeFile holds the parts of compose.yaml that are checked here. The rest is tested in containers.
 type composeFile struct {
 	Services map[string]struct {
+		Image, Build    string
+		PullPolicy      string `json:"pull_policy"`
 		Environment     map[string]string
 		NetworkMode     string         `json:"network_mode"`
 		DependsOn       map[string]any `json:"depends_on"`
@@ -104,6 +106,25 @@ func TestComposeScale_Environment_MatchesServeFlags(t *testing.T) {
 	}
 	if len(settings) == 0 {
 		t.Error("the service has no settings")
+	}
+}
+
+// With the containerd image store, BuildKit before 0.28 can fail to export one tag twice at once (docker/buildx#3576).
+func TestCompose_SharedImage_IsBuiltOnceAndNotPulled(t *testing.T) {
+	var c composeFile
+	if err := yaml.Unmarshal([]byte(readFile(t, composePath)), &c); err != nil {
+		t.Fatal(err)
+	}
+	var builders []string
+	for name, s := range c.Services {
+		if s.Build != "" {
+			builders = append(builders, name)
+		} else if s.Image == c.Services["sidecar-1"].Image && s.PullPolicy != "never" {
+			t.Errorf("%s would try to pull the image before it is built", name)
+		}
+	}
+	if len(builders) != 1 {
+		t.Errorf("the services %v build the image, want one", builders)
 	}
 }
 
