@@ -16,6 +16,7 @@ x-sidecar: &sidecar
   environment: &settings
     SIDELOCK_CLUSTER_NAME: web
     SIDELOCK_BOOTSTRAP_EXPECT: "3"
+    SIDELOCK_INIT_PERMIT_FILE: /secret/init-permit # stands in for `sidelock init`, at the first start only
     SIDELOCK_JOIN: pod-1:5626,pod-2:5626,pod-3:5626
     SIDELOCK_ALLOW_HOST: pod-1,pod-2,pod-3 # Prometheus scrapes these names
     SIDELOCK_METRICS_NAMES: scheduler,nightly,uploads,volume,cleanup,daily,mail,mailer
@@ -28,9 +29,17 @@ x-sidecar: &sidecar
   stop_grace_period: 40s # --drain-timeout plus time to shut down
 
 # Exits once its sidecar is ready. The application waits for this, because the first health check can take 30 s.
+# It also empties the permit, so that sidecars that lose their volumes later do not create another cluster.
 x-ready: &ready
   image: curlimages/curl:8.16.0
-  command: curl -fsS --noproxy * --max-time 3 --retry 120 --retry-delay 1 --retry-all-errors localhost:5627/readyz
+  user: "65534:65534" # owns the permit, and cannot read the secret
+  volumes: [secret:/secret]
+  command:
+    - sh
+    - -ec
+    - |
+      curl -fsS --noproxy '*' --max-time 3 --retry 120 --retry-delay 1 --retry-all-errors localhost:5627/readyz
+      : >/secret/init-permit
   init: true
 
 x-app: &app
@@ -40,7 +49,7 @@ x-app: &app
   restart: unless-stopped
 
 services:
-  # Generates the peer secret once, in a volume that only the sidecars mount.
+  # Generates the peer secret and the permit to create the cluster, both only once.
   secret:
     image: curlimages/curl:8.16.0
     user: "0:0"

@@ -49,6 +49,8 @@ func TestDocker_ImageAndCompose(t *testing.T) {
 	t.Run("dev", testDev)
 	t.Run("readme", func(t *testing.T) { testReadme(t, source) })
 	t.Run("compose", testCompose)
+	t.Run("lost-volumes", testLostVolumes)
+	t.Run("existing-secret", testExistingSecret)
 	t.Run("scale", testScale)
 }
 

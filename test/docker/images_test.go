@@ -234,7 +234,7 @@ func ensureCurlImage(t *testing.T) {
 	t.Helper()
 	ensureBaseImage(t, curlImage, []string{"ENV PATH=/bin"}, func(l *layer) {
 		l.addDir("/tmp", 0o1777)
-		l.addPrograms("sh", "curl", "sleep", "head", "base64", "mv", "chown")
+		l.addPrograms("sh", "curl", "sleep", "head", "base64", "mv", "chown", "chmod", "date")
 	})
 }
 

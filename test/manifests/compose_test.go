@@ -15,16 +15,16 @@ const composePath = "../../deploy/compose.yaml"
 // composeFile holds the parts of compose.yaml that are checked here. The rest is tested in containers.
 type composeFile struct {
 	Services map[string]struct {
-		Image, Build    string
-		PullPolicy      string `json:"pull_policy"`
-		Environment     map[string]string
-		NetworkMode     string         `json:"network_mode"`
-		DependsOn       map[string]any `json:"depends_on"`
-		ReadOnly        bool           `json:"read_only"`
-		CapDrop         []string       `json:"cap_drop"`
-		SecurityOpt     []string       `json:"security_opt"`
-		StopGracePeriod string         `json:"stop_grace_period"`
-		Ports, Volumes  []string
+		Image, Build, User string
+		PullPolicy         string `json:"pull_policy"`
+		Environment        map[string]string
+		NetworkMode        string         `json:"network_mode"`
+		DependsOn          map[string]any `json:"depends_on"`
+		ReadOnly           bool           `json:"read_only"`
+		CapDrop            []string       `json:"cap_drop"`
+		SecurityOpt        []string       `json:"security_opt"`
+		StopGracePeriod    string         `json:"stop_grace_period"`
+		Ports, Volumes     []string
 	}
 }
 
@@ -51,10 +51,10 @@ func checkCompose(t *testing.T, text string, f serverFacts) (violations []string
 				errorf("%s does not wait until its sidecar is ready", name)
 			}
 		}
-		if secret := slices.ContainsFunc(s.Volumes,
-			func(v string) bool { return strings.HasPrefix(v, "secret:") }); secret == (name != "secret" &&
-			!strings.HasPrefix(name, "sidecar-")) {
-			errorf("%s: it has the secret: %v", name, secret)
+		mountsSecret := slices.ContainsFunc(s.Volumes, func(v string) bool { return strings.HasPrefix(v, "secret:") })
+		readsSecret := mountsSecret && s.User != "65534:65534"
+		if readsSecret != (name == "secret" || strings.HasPrefix(name, "sidecar-")) {
+			errorf("%s: it has the secret: %v", name, readsSecret)
 		}
 		if !strings.HasPrefix(name, "sidecar-") {
 			continue
@@ -75,6 +75,9 @@ func checkCompose(t *testing.T, text string, f serverFacts) (violations []string
 			if !f.serveFlags[flagForEnv(variable)] {
 				errorf("%s: %s is no setting of serve", name, variable)
 			}
+		}
+		if s.Environment["SIDELOCK_CLUSTER_STATE"] == "new" {
+			errorf("%s would create another cluster if the volumes were lost", name)
 		}
 		if !strings.Contains(s.Environment["SIDELOCK_JOIN"], pod+":5626") ||
 			!slices.Contains(s.Volumes, "secret:/secret:ro") {
@@ -169,7 +172,9 @@ func TestCompose_MatchesServer(t *testing.T) {
 		{"volumes: [secret:/secret:ro, data-3:/data]", "volumes: [secret:/secret:ro, data-2:/data]"},
 		{"volumes: [secret:/secret:ro, data-3:/data]", "volumes: [secret:/secret, data-3:/data]"},
 		{"volumes: [./compose/app.sh:/app.sh:ro]", "volumes: [./compose/app.sh:/app.sh:ro, secret:/secret:ro]"},
+		{`user: "65534:65534"`, `user: "0:0"`},
 		{"SIDELOCK_PEER_ADDR", "SIDELOCK_PEER"},
+		{"SIDELOCK_CLUSTER_NAME: web", "SIDELOCK_CLUSTER_STATE: new"},
 		{`SIDELOCK_BOOTSTRAP_EXPECT: "3"`, `SIDELOCK_BOOTSTRAP_EXPECT: "2"`},
 	} {
 		if !strings.Contains(text, s.old) || len(checkCompose(t, strings.Replace(text, s.old, s.new, 1), f)) == 0 {
