@@ -12,15 +12,12 @@ peer-addr: ":5626"
 cluster-name: production
 
 # List all machines, including this one. Do not change bootstrap-expect when you add machines later.
+# To create the cluster, start all three and run `sudo sidelock init` once, on one of them.
 bootstrap-expect: 3
 join:
   - 10.0.0.1:5626
   - 10.0.0.2:5626
   - 10.0.0.3:5626
-
-# Uncomment this line after the cluster has bootstrapped. Otherwise, if all disks are lost, a new cluster bootstraps
-# immediately and grants locks that are still in use.
-# cluster-state: existing
 
 # Serve metrics and probes on all interfaces, so that Prometheus can scrape them from another machine.
 ops-addr: ":5627"

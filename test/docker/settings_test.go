@@ -182,6 +182,8 @@ func testSecretVariable(t *testing.T) {
 	startContainer(t, slices.Concat([]string{"--network=container:" + first, mountFile(t, "/peer.secret", secret, 0o644)}, serve,
 		[]string{"--node=second", "--peer-secret-file=/peer.secret", "--api-addr=127.0.0.1:9625", "--peer-addr=127.0.0.1:9626",
 			"--ops-addr=:9627"})...)
+	awaitHealth(t, first, "sidelock init")
+	mustRun(t, "docker", "exec", first, "sidelock", "init")
 	awaitHealth(t, first, healthy)
 	if log := containerLog(t, first); strings.Contains(log, secret) {
 		t.Errorf("the log shows the secret:\n%s", log)

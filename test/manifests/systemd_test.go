@@ -100,6 +100,10 @@ func TestSystemdUnit_Bootstrap_NotifiesReady(t *testing.T) {
 		machines = append(machines, bootMachine(t, words, fmt.Sprint("m", i), append(join, "--peer-addr", peer)))
 	}
 	for _, m := range machines {
+		m.waitUntil("it asks for init", func() bool { return strings.Contains(m.log.String(), "sidelock init") })
+	}
+	mustRunCLI(t, []string{"SIDELOCK_CONFIG=" + machines[0].config}, "init")
+	for _, m := range machines {
 		m.awaitNotification("READY=1\nSTATUS=ready")
 		if code := getStatus(m.awaitOpsAddr(), "/readyz"); code != 200 {
 			t.Errorf("the sidecar notified systemd that it is ready, but /readyz returned %d", code)
@@ -161,6 +165,18 @@ func (m *machine) wantSoundForRoot() {
 	if err != nil || !strings.Contains(string(out), "a sidecar is already running on "+m.state) {
 		m.t.Errorf("doctor: %v\n%s", err, out)
 	}
+}
+
+// mustRunCLI runs a sidelock command with env as its entire environment, and returns its output.
+func mustRunCLI(t *testing.T, env []string, args ...string) string {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), binaryPath, args...)
+	cmd.Env = env
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		t.Fatalf("sidelock %v: %v\n%s", args, err, out)
+	}
+	return strings.TrimSpace(string(out))
 }
 
 // awaitNotification waits for a systemd notification that starts with what.

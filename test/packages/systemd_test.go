@@ -35,7 +35,16 @@ func TestDeb_UnderSystemd(t *testing.T) {
 		t.Errorf("status = %q, want what the node is waiting for", status)
 	}
 	m.shell("rm /usr/local/bin/sidelock")
+
+	t.Log("wait for init, without a restart")
 	m.startPeers()
+	m.await("systemctl status sidelock | grep 'Status:.*sidelock init'")
+	m.shell("! curl -fs --retry 3 -X POST localhost:5625/v1/locks/early") // the retries give a cluster time to form
+	m.shell("env -i PATH=/usr/bin:/bin sidelock init")                    // as under sudo
+	m.await("systemctl show sidelock | grep -x StatusText=ready")
+	if restarts := m.property("NRestarts"); restarts != "0" {
+		t.Errorf("systemd restarted the waiting node %s times", restarts)
+	}
 	m.shell("env -i PATH=/usr/bin:/bin sidelock run job -- true") // the PATH of cron
 	m.shell("sidelock value set checkpoint row-4")
 
@@ -218,7 +227,7 @@ func (m *machine) reboot() {
 	m.await("systemctl is-active multi-user.target")
 }
 
-// startPeers starts the other two nodes from a copy of the binary, and waits until the service reports a quorum.
+// startPeers starts the other two nodes from a copy of the binary.
 func (m *machine) startPeers() {
 	m.t.Helper()
 	m.shell(`cp /usr/bin/sidelock /opt/peer
@@ -226,7 +235,6 @@ func (m *machine) startPeers() {
 			systemd-run /opt/peer serve --config /etc/sidelock/sidelock.yaml --node n$i --data-dir /srv/n$i \
 				--api-addr 127.0.0.1:${i}5625 --peer-addr 127.0.0.1:${i}5626 --ops-addr 127.0.0.1:${i}5627
 		done`)
-	m.await("systemctl show sidelock | grep -x StatusText=ready")
 }
 
 func (m *machine) try(script string) (string, error) {
