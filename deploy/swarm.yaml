@@ -1,7 +1,8 @@
 # Three voters in Docker Swarm, one on each machine with the label sidelock=voter. Applications join the network
-# "sidelock" and call http://sidelock:5625 with an API key. See docs/operations/containers.md for the secrets.
+# "sidelock" and call https://sidelock:5625 with an API key. See docs/operations/containers.md for the secrets.
 #
 #     docker stack deploy --with-registry-auth -c swarm.yaml locks
+#     docker exec $(docker ps -qf name=locks_sidelock) sidelock init   # only once, on a voter's machine
 
 version: "3.8"
 
@@ -13,19 +14,21 @@ services:
     environment:
       SIDELOCK_BOOTSTRAP_EXPECT: "3"
       SIDELOCK_CLUSTER_NAME: locks
-      SIDELOCK_CLUSTER_STATE: new # change this to "existing" once the cluster has formed
       SIDELOCK_JOIN: dns:tasks.sidelock:5626
       SIDELOCK_PEER_ADDR: ":5626"
       SIDELOCK_PEER_ADVERTISE: "sidelock-{{.Node.Hostname}}" # a task's default route is not on the overlay network
       SIDELOCK_PEER_SECRET_FILE: /run/secrets/peer
       SIDELOCK_API_ADDR: ":5625"
       SIDELOCK_API_AUTH_FILE: /run/secrets/keys
-      SIDELOCK_API_INSECURE_NO_TLS: "true" # API keys cross the overlay network in plain text
+      SIDELOCK_API_TLS_CERT: /run/secrets/tls-cert
+      SIDELOCK_API_TLS_KEY: /run/secrets/tls-key
       SIDELOCK_ALLOW_HOST: sidelock
       SIDELOCK_DRAIN_TIMEOUT: 0s # clients continue on another node
     secrets:
       - {source: peer, uid: "65532", mode: 0400}
       - {source: keys, uid: "65532", mode: 0400}
+      - {source: tls-cert, uid: "65532", mode: 0400}
+      - {source: tls-key, uid: "65532", mode: 0400}
     networks: [sidelock]
     volumes: [data:/data]
     read_only: true
@@ -47,6 +50,8 @@ networks:
 secrets:
   peer: {external: true, name: sidelock-peer-1}
   keys: {external: true, name: sidelock-keys-1}
+  tls-cert: {external: true, name: sidelock-tls-cert-1}
+  tls-key: {external: true, name: sidelock-tls-key-1}
 
 volumes:
   data:
