@@ -1,22 +1,40 @@
 # Three replicas of an application, each with a sidecar. The sidecars find each other through Nomad service discovery.
+# This job has not been run on Nomad; its tests start the sidecars with the settings below.
+#
+# On three clients, run `install -d -o 65532 -g 65532 /srv/web-sidelock`, and add this to the client block:
+#
+#   host_volume "web-sidelock" {
+#     path = "/srv/web-sidelock"
+#   }
+#
+# Then start the job:
 #
 #   nomad var put nomad/jobs/web peer_secret="$(openssl rand -base64 32)"
-#   nomad job run sidelock.nomad.hcl
+#   nomad job run -detach sidelock.nomad.hcl
+#
+# Once the allocations run, create the cluster. Nomad marks the deployment as failed if that takes more than 5 minutes.
+# Never repeat this at every deployment: sidecars that had lost their volumes would grant locks that are still held.
+#
+#   nomad alloc exec -task sidelock -job web sidelock init
 job "web" {
   group "web" {
     count = 3
 
-    # Replace one allocation at a time, and start the new one first so that it can replace the old one as a voter.
+    # Replace one allocation at a time. There is no canary, because it would need the volume of the one it replaces.
     update {
-      canary           = 1
-      auto_promote     = true
       max_parallel     = 1
       min_healthy_time = "10s"
     }
 
-    # Prefer different machines.
-    spread {
-      attribute = "${node.unique.id}"
+    # Each voter has its own machine, and keeps its data there.
+    constraint {
+      operator = "distinct_hosts"
+      value    = "true"
+    }
+
+    volume "sidelock" {
+      type   = "host"
+      source = "web-sidelock"
     }
 
     # The tasks share a loopback interface for the API. Peers and probes use host ports.
@@ -60,9 +78,13 @@ job "web" {
         sidecar = true
       }
 
-      # The sidecar needs up to 5 s to drain, 15 s to leave the cluster, and 7 s to shut down. Nomad allows at most 30 s
-      # unless you raise max_kill_timeout.
+      # The sidecar needs up to 5 s to drain, and 7 s to shut down.
       kill_timeout = "30s"
+
+      volume_mount {
+        volume      = "sidelock"
+        destination = "/data"
+      }
 
       config {
         image           = "sidelock:1.0.0"
@@ -73,10 +95,9 @@ job "web" {
       }
 
       env {
-        SIDELOCK_NODE             = "web-${NOMAD_SHORT_ALLOC_ID}" # not the index, which two allocations can share during an update
+        SIDELOCK_NODE             = "${node.unique.name}" # the name stays with the volume
         SIDELOCK_ZONE             = "${node.datacenter}"
-        SIDELOCK_DATA_DIR         = "${NOMAD_TASK_DIR}/sidelock"
-        SIDELOCK_EPHEMERAL        = "true" # the data is deleted with the allocation
+        SIDELOCK_DATA_DIR         = "/data/node"
         SIDELOCK_PEER_ADDR        = ":5626"
         SIDELOCK_PEER_ADVERTISE   = "${NOMAD_HOST_ADDR_peer}"
         SIDELOCK_PEER_SECRET_FILE = "${NOMAD_SECRETS_DIR}/peer.secret"

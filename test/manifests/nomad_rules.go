@@ -2,6 +2,8 @@ package manifests
 
 import (
 	"fmt"
+	"path"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -43,19 +45,35 @@ func checkNomadJob(root *hclBlock, f serverFacts) (violations []string) {
 		2*size <= group.intAttr("count") {
 		errorf("--bootstrap-expect is %d for %d allocations", size, group.intAttr("count"))
 	}
-	if u := group.child("update", ""); u.intAttr("canary") != 1 || u.intAttr("max_parallel") != 1 {
-		errorf("the update block must set canary = 1 and max_parallel = 1")
+	if u := group.child("update", ""); u.intAttr("canary") > 0 || u.intAttr("max_parallel") != 1 {
+		errorf("the update block must set max_parallel = 1, and no canary")
 	}
 	drain, drainErr := time.ParseDuration(env.stringAttr("SIDELOCK_DRAIN_TIMEOUT"))
 	kill, killErr := time.ParseDuration(task.stringAttr("kill_timeout"))
-	if drainErr != nil || killErr != nil || kill < drain+f.leaveTimeout+f.closeTimeout || kill > nomadMaxKillTimeout {
+	if drainErr != nil || killErr != nil || kill < drain+f.closeTimeout || kill > nomadMaxKillTimeout {
 		errorf("kill_timeout is %s, want at least the shutdown time of %s and at most Nomad's max_kill_timeout",
-			kill, drain+f.leaveTimeout+f.closeTimeout)
+			kill, drain+f.closeTimeout)
 	}
 	if _, tag, ok := strings.Cut(task.child("config", "").stringAttr("image"), ":"); !ok || tag == "latest" {
 		errorf("the image has no version tag")
 	}
-	return append(violations, checkNomadTemplates(group, task, env)...)
+	return slices.Concat(violations, checkNomadVolume(group, task, env), checkNomadTemplates(group, task, env))
+}
+
+// checkNomadVolume returns the problems that would make a voter lose or share its data.
+func checkNomadVolume(group, task, env *hclBlock) (violations []string) {
+	mount := task.child("volume_mount", "")
+	if group.child("volume", mount.stringAttr("volume")).stringAttr("type") != "host" ||
+		path.Dir(env.stringAttr("SIDELOCK_DATA_DIR")) != mount.stringAttr("destination") {
+		violations = append(violations, "the data directory must be a subdirectory of a host volume")
+	}
+	if c := group.child("constraint", ""); c.stringAttr("operator") != "distinct_hosts" || c.stringAttr("value") != "true" {
+		violations = append(violations, "two allocations could share a machine, and therefore a volume")
+	}
+	if env.stringAttr("SIDELOCK_EPHEMERAL") != "" || env.stringAttr("SIDELOCK_CLUSTER_STATE") == "new" {
+		violations = append(violations, "the voters would create another cluster if their volumes were lost")
+	}
+	return violations
 }
 
 // checkNomadTemplates returns the problems in the templates from which Nomad writes the task's files.

@@ -1,6 +1,7 @@
 package manifests
 
 import (
+	"fmt"
 	"io"
 	"os"
 	"os/exec"
@@ -14,17 +15,21 @@ import (
 const nomadJobPath = "../../deploy/nomad/sidelock.nomad.hcl"
 
 // newAllocation returns the variables that Nomad provides to a job in an allocation.
-func newAllocation(host string) allocationVars {
+func newAllocation(client, peer string) allocationVars {
 	return allocationVars{
-		"NOMAD_SHORT_ALLOC_ID": cty.StringVal("5ae21c8e"), "NOMAD_TASK_DIR": cty.StringVal("/local"), "NOMAD_SECRETS_DIR": cty.StringVal("/secrets"),
-		"NOMAD_HOST_ADDR_peer": cty.StringVal(host),
-		"node":                 cty.ObjectVal(map[string]cty.Value{"datacenter": cty.StringVal("dc1"), "unique": cty.ObjectVal(map[string]cty.Value{"id": cty.StringVal("n1")})}),
+		"NOMAD_TASK_DIR":       cty.StringVal("/local"),
+		"NOMAD_SECRETS_DIR":    cty.StringVal("/secrets"),
+		"NOMAD_HOST_ADDR_peer": cty.StringVal(peer),
+		"node": cty.ObjectVal(map[string]cty.Value{
+			"datacenter": cty.StringVal("dc1"),
+			"unique":     cty.ObjectVal(map[string]cty.Value{"name": cty.StringVal(client)}),
+		}),
 	}
 }
 
 func mustReadJob(t *testing.T, file string) *hclBlock {
 	t.Helper()
-	job, err := readNomadJob(file, newAllocation("10.0.0.1:23456"))
+	job, err := readNomadJob(file, newAllocation("client-0", "10.0.0.1:23456"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -46,7 +51,7 @@ func TestNomadJob_MatchesServer(t *testing.T) {
 		{`mode = "bridge"`, `mode = "host"`},
 		{"count = 3", "count = 2"},
 		{"count = 3", "count = 6"},
-		{`kill_timeout = "30s"`, `kill_timeout = "20s"`},
+		{`kill_timeout = "30s"`, `kill_timeout = "10s"`},
 		{`kill_timeout = "30s"`, `kill_timeout = "60s"`},
 		{"sidelock:1.0.0", "sidelock:latest"},
 		{`change_mode = "noop"`, `change_mode = "restart"`},
@@ -54,7 +59,13 @@ func TestNomadJob_MatchesServer(t *testing.T) {
 		{`perms       = "0400"`, `perms       = "0444"`},
 		{"secrets/peer.secret", "local/peer.secret"},
 		{"uid         = 65532", "uid         = 0"},
-		{"canary           = 1", "canary           = 0"},
+		{"max_parallel     = 1", "max_parallel     = 2"},
+		{"max_parallel     = 1", "max_parallel     = 1\ncanary = 1"},
+		{`"/data/node"`, `"${NOMAD_TASK_DIR}/node"`},
+		{`volume "sidelock"`, `volume "web"`},
+		{`"distinct_hosts"`, `"distinct_property"`},
+		{`SIDELOCK_LOG_FORMAT       = "json"`, `SIDELOCK_EPHEMERAL = "true"`},
+		{`SIDELOCK_LOG_FORMAT       = "json"`, `SIDELOCK_CLUSTER_STATE = "new"`},
 	} {
 		writeFile(t, file, strings.Replace(text, s.old, s.new, 1))
 		if !strings.Contains(text, s.old) || len(checkNomadJob(mustReadJob(t, file), f)) == 0 {
@@ -63,37 +74,75 @@ func TestNomadJob_MatchesServer(t *testing.T) {
 	}
 }
 
-// TestNomadTask_Started_WaitsForBootstrap runs the task's command with its environment. The configuration must be
-// valid, and the node must wait for the other two.
-func TestNomadTask_Started_WaitsForBootstrap(t *testing.T) {
+// TestNomadJob_AllocationsReplaced_KeepsData creates a cluster with the task's settings. It then replaces all
+// allocations at once, which gives the sidecars new ports and task directories.
+func TestNomadJob_AllocationsReplaced_KeepsData(t *testing.T) {
 	t.Parallel()
-	peer := freeAddress(t)
-	job, err := readNomadJob(nomadJobPath, newAllocation(peer))
-	if err != nil {
-		t.Fatal(err)
+	volumes := []string{t.TempDir(), t.TempDir(), t.TempDir()}
+	allocs := startAllocations(t, volumes)
+	for _, a := range allocs {
+		a.waitUntil("it asks for init", func() bool { return strings.Contains(a.log.String(), "sidelock init") })
+		if ops := a.awaitOpsAddr(); getStatus(ops, "/livez") != 200 || getStatus(ops, "/readyz") != 503 {
+			t.Error("before init, a sidecar must be live and not ready")
+		}
 	}
-	task := job.child("job", "web").child("group", "web").child("task", "sidelock")
-	dir := t.TempDir()
-	writeFile(t, dir+"/secrets/peer.secret", testSecret)
-	writeFile(t, dir+"/local/peers", peer+"\n")
-	own := map[string]string{"NOMAD_ALLOC_ID": "5ae21c8e-0000-0000-0000-000000000000", "PATH": os.Getenv("PATH")}
-	inside := strings.NewReplacer("/local/", dir+"/local/", "/secrets/", dir+"/secrets/")
-	for name, value := range task.child("env", "").attrs {
-		own[name] = inside.Replace(value.AsString())
+	mustRunCLI(t, allocs[0].cmd.Env, "init")
+	for _, a := range allocs {
+		a.awaitHealthyCheck()
 	}
-	own["SIDELOCK_PEER_ADDR"], own["SIDELOCK_OPS_ADDR"], own["SIDELOCK_API_ADDR"] = peer, "127.0.0.1:0", "127.0.0.1:0"
-	var env []string
-	for name, value := range own {
-		env = append(env, name+"="+value)
+	mustRunCLI(t, nil, "value", "set", "--server", allocs[0].api, "checkpoint", "row-4")
+	for _, a := range allocs {
+		a.wantNoWarningOfSettings()
+		a.stop(nomadMaxKillTimeout)
 	}
-	p := startProcess(t, task.child("config", "").stringListAttr("args"), env)
-	ops := p.awaitOpsAddr()
-	if live, ready := getStatus(ops, "/livez"), getStatus(ops, "/readyz"); live != 200 || ready != 503 {
-		t.Errorf("one of three is live: %d, ready: %d", live, ready)
+
+	allocs = startAllocations(t, volumes)
+	for _, a := range allocs {
+		a.awaitHealthyCheck()
 	}
-	p.waitUntil("it waits for the others", func() bool { return strings.Contains(p.log.String(), "waiting to bootstrap") })
-	p.wantNoWarningOfSettings()
-	p.stop(nomadMaxKillTimeout)
+	if got := mustRunCLI(t, nil, "value", "get", "--server", allocs[0].api, "checkpoint"); got != "row-4" {
+		t.Errorf("value = %q, want row-4", got)
+	}
+}
+
+// allocation is the sidecar of a simulated Nomad allocation.
+type allocation struct {
+	*process
+	api string
+}
+
+// startAllocations runs the task's command with its environment, once for each host volume.
+func startAllocations(t *testing.T, volumes []string) (allocs []allocation) {
+	t.Helper()
+	var peers []string
+	for range volumes {
+		peers = append(peers, freeAddress(t))
+	}
+	for i, volume := range volumes {
+		job, err := readNomadJob(nomadJobPath, newAllocation(fmt.Sprint("client-", i), peers[i]))
+		if err != nil {
+			t.Fatal(err)
+		}
+		task := job.child("job", "web").child("group", "web").child("task", "sidelock")
+		dir, api := t.TempDir(), freeAddress(t)
+		writeFile(t, dir+"/secrets/peer.secret", testSecret)
+		writeFile(t, dir+"/local/peers", strings.Join(peers, "\n"))
+		inside := strings.NewReplacer("/local/", dir+"/local/", "/secrets/", dir+"/secrets/", "/data/", volume+"/")
+		env := []string{"NOMAD_ALLOC_ID=5ae21c8e-0000-0000-0000-000000000000", "PATH=" + os.Getenv("PATH")}
+		for name, value := range task.child("env", "").attrs {
+			env = append(env, name+"="+inside.Replace(value.AsString()))
+		}
+		env = append(env, "SIDELOCK_PEER_ADDR="+peers[i], "SIDELOCK_OPS_ADDR=127.0.0.1:0", "SIDELOCK_API_ADDR="+api)
+		allocs = append(allocs, allocation{startProcess(t, task.child("config", "").stringListAttr("args"), env), api})
+	}
+	return allocs
+}
+
+// awaitHealthyCheck waits until the job's service check passes.
+func (a allocation) awaitHealthyCheck() {
+	a.t.Helper()
+	ops := a.awaitOpsAddr()
+	a.waitUntil("it is ready", func() bool { return getStatus(ops, "/readyz?stable=1") == 200 })
 }
 
 func TestNomadApplication_HoldsLock_DoesNotLogLeaseID(t *testing.T) {
