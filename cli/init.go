@@ -103,7 +103,7 @@ func (p *initProgress) record(r probe.Report, err error) error {
 	case r.GivesInit:
 		p.permitted = true
 	case !p.foundCluster:
-		return fmt.Errorf("%s refuses to create a cluster. If the cluster has run before, mount the old disks. Otherwise "+
+		return fmt.Errorf("%s will not create a cluster. If the cluster has run before, mount the old disks. Otherwise "+
 			"restart the nodes without --cluster-state existing; or, if this node is of a release without init, use an "+
 			"upgraded one", display.ReplaceUnprintable(r.Name))
 	}

@@ -26,7 +26,7 @@ const messagesFile = "testdata/messages.json"
 // fields are filled in first, so that the file shows the name and type of every field.
 //
 // Other releases read these messages, so never rename a field or change its type. A new field must be safe for
-// earlier releases to ignore. After adding one, run the test with -update, which refuses any other change.
+// earlier releases to ignore. After adding one, run the test with -update, which rejects any other change.
 func CheckMessages(t *testing.T, messages ...any) {
 	t.Helper()
 	byType := map[string]any{}
