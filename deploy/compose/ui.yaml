@@ -1,5 +1,5 @@
 # Exposes the web UI of sidecar-1 on this machine at http://localhost:5625/ui. See docs/operations/containers.md for
-# usage.
+# usage. With Compose 1, build the image first: with two files, it may try to pull the image instead.
 #
 # Every container on the network of compose.yaml can then acquire and release locks through this sidecar.
 

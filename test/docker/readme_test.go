@@ -111,10 +111,15 @@ type composeShell struct {
 }
 
 func newComposeShell(t *testing.T, dir string) *composeShell {
-	// With the build arguments of buildImage, "up --build" finds every step in the build cache.
-	build := fmt.Sprintf("{build: {context: .., args: {VERSION: %s, COMMIT: %q}}}", version, commit)
-	override := filepath.Join(t.TempDir(), "override.yaml")
-	if err := os.WriteFile(override, []byte("services: {sidecar-1: "+build+"}"), 0o644); err != nil {
+	// With the build arguments of buildImage, "up --build" finds every step in the build cache. They go into the copy
+	// of compose.yaml, because a second file would make Compose 1 process the services in a random order.
+	path := filepath.Join(dir, "deploy", "compose.yaml")
+	file, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	build := fmt.Sprintf("build: {context: .., args: {VERSION: %s, COMMIT: %q}}", version, commit)
+	if err := os.WriteFile(path, []byte(strings.ReplaceAll(string(file), "build: ..", build)), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	compose := strings.Join(composeCommand(t), " ")
@@ -122,7 +127,7 @@ func newComposeShell(t *testing.T, dir string) *composeShell {
 		t:   t,
 		dir: dir,
 		env: []string{
-			"COMPOSE_FILE=compose.yaml:" + override,
+			"COMPOSE_FILE=compose.yaml",
 			fmt.Sprintf("COMPOSE_PROJECT_NAME=sidelockreadme%d", os.Getpid()),
 			"DOCKER_BUILDKIT=0",
 			"PROMETHEUS_PORT=0",
