@@ -26,7 +26,7 @@ spec:
     - name: test
       image: {{ include "sidelock.image" . | quote }}
       imagePullPolicy: {{ .Values.image.pullPolicy }}
-      args: [run, helm-test, --timeout, 1m, --, /sidelock, version]
+      args: [run, helm-test, --wait, 1m, --, /sidelock, version]
       env:
         - {name: SIDELOCK_SERVER, value: {{ include "sidelock.url" . | quote }}}
         - {name: SIDELOCK_API_CA, value: /etc/sidelock/ca/ca.crt}
