@@ -25,7 +25,8 @@ type initCommand struct {
 
 const initHelp = `Create a new, empty cluster from the nodes that are waiting for one, and wait
 until it grants locks. Run it once, for any one of them: on its machine, as its
-user or root, or from elsewhere with --peer and the peer credentials.
+user or root, or from elsewhere with --peer and the peer credentials. Without
+--data-dir, a --server or $SIDELOCK_SERVER that is set selects the node.
 
 If the cluster exists, the command changes nothing and exits with 0. Still,
 never run it at every start or deployment: if the disks are ever missing, it
