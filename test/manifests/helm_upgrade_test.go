@@ -58,6 +58,7 @@ func TestChart_InitPermit_IsGivenOnlyToFirstInstallation(t *testing.T) {
 			{"upgrade", "", []*manifest{first}, "unchanged"},
 			{"upgrade of a release without a record", "", []*manifest{secrets, {services: first.services}}, "no permit"},
 			{"reinstallation", "", []*manifest{record, secrets}, "unchanged"},
+			{"reinstallation of a release without a record", "", []*manifest{secrets}, "no permit"},
 			{"reinstallation with the user's secret", ownSecret, []*manifest{record}, "unchanged"},
 			{"installation after the peer secret was deleted", "", []*manifest{record}, "permit"},
 			{"installation with the user's secret", ownSecret, nil, "permit"},

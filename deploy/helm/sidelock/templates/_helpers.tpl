@@ -141,13 +141,14 @@ single object also means "not found". A list tells the two apart, because even a
 
 {{/*
 Returns "true" if this run is a first installation, which lets voters with empty volumes create the cluster. An earlier
-installation has left its record behind, unless it was deleted completely, along with the generated peer secret.
+installation has left the generated peer secret behind, or with the user's own secret, its record.
 */}}
 {{- define "sidelock.permitsInit" -}}
 {{- if and (ne .Values.cluster.state "existing") (include "sidelock.connected" .) (not (include "sidelock.installed" .)) }}
-  {{- $record := lookup "v1" "ConfigMap" .Release.Namespace (include "sidelock.initRecordName" .) }}
-  {{- $peerSecret := lookup "v1" "Secret" .Release.Namespace (include "sidelock.peerSecretName" .) }}
-  {{- if not (and $record (or $peerSecret .Values.peerSecret.existingSecret)) }}true{{ end }}
+  {{- if .Values.peerSecret.existingSecret }}
+    {{- if not (lookup "v1" "ConfigMap" .Release.Namespace (include "sidelock.initRecordName" .)) }}true{{ end }}
+  {{- else if not (lookup "v1" "Secret" .Release.Namespace (include "sidelock.peerSecretName" .)) }}true
+  {{- end }}
 {{- end }}
 {{- end }}
 
