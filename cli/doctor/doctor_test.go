@@ -228,7 +228,7 @@ func TestDoctor_WrongPeerSecret_FailsPeerChecks(t *testing.T) {
 func TestPeers_DownOrInOtherCluster_AreReported(t *testing.T) {
 	t.Parallel()
 	g := testcluster.Start(t, 3)
-	other := testcluster.Start(t, 1).Nodes[0]
+	other := testcluster.Start(t, 1, "--peer-insecure").Nodes[0]
 	n := g.NodesExcept(g.Leader())[0]
 	gone := g.NodesExcept(n)[0]
 	gone.Kill()

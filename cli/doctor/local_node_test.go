@@ -17,7 +17,7 @@ import (
 
 func TestDoctor_CopiedDataDir_ReportsDuplicateNode(t *testing.T) {
 	t.Parallel()
-	n := testcluster.Start(t, 1).Nodes[0]
+	n := testcluster.Start(t, 1, "--peer-insecure").Nodes[0]
 	n.Pause()
 	duplicate := testcluster.NewEmptyCluster(t).AddNode(n.Name, "--bootstrap-expect", "1", "--join", n.Peer)
 	n.CopyDataTo(duplicate.Dir)
@@ -28,7 +28,7 @@ func TestDoctor_CopiedDataDir_ReportsDuplicateNode(t *testing.T) {
 
 func TestDoctor_DuplicateNodeName_Fails(t *testing.T) {
 	t.Parallel()
-	n := testcluster.Start(t, 1).Nodes[0]
+	n := testcluster.Start(t, 1, "--peer-insecure").Nodes[0]
 	other := testcluster.NewEmptyCluster(t).AddNode(n.Name, "--bootstrap-expect", "1", "--join", n.Peer)
 	other.Start()
 	testcluster.Eventually(t, testenv.Timeout, "the sidecar to be rejected", func() error {
@@ -43,7 +43,7 @@ func TestDoctor_DuplicateNodeName_Fails(t *testing.T) {
 // The ports belong to the paused node itself, so doctor must not advise stopping the program that uses them.
 func TestPorts_LocalNodePaused_Pass(t *testing.T) {
 	t.Parallel()
-	n := testcluster.NewEmptyCluster(t).AddNode("n1", "--bootstrap-expect", "1")
+	n := testcluster.NewEmptyCluster(t).AddNode("n1", "--bootstrap-expect", "1", "--peer-insecure")
 	n.Start()
 	n.AwaitReady()
 	n.Pause()
@@ -71,7 +71,7 @@ func TestPorts_LocalNodePaused_Pass(t *testing.T) {
 // Only the local node knows about the other cluster. Nothing in the configuration leads doctor to it.
 func TestDoctor_SplitBrainSeenByLocalNode_Warns(t *testing.T) {
 	t.Parallel()
-	lone := testcluster.Start(t, 1).Nodes[0]
+	lone := testcluster.Start(t, 1, "--peer-insecure").Nodes[0]
 	other := testcluster.Start(t, 1).Nodes[0]
 	other.Terminate()
 	other.Wait()
