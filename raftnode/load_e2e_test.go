@@ -333,8 +333,8 @@ func (c *soakClient) useElections() {
 }
 
 func (c *soakClient) useValuesAndRounds() {
-	c.do(201, "POST /v1/locks/@-job?owner=@&lease=@-e&round=@&next_run_in=1h")
-	c.do(200, "PUT /v1/values/@-job?value=@")
+	job := c.do(201, "POST /v1/locks/@-job?owner=@&lease=@-e&round=@&next_run_in=1h")
+	c.do(200, "PUT /v1/values/@-job?value=@&token="+job.Token.String())
 	c.do(200, "GET /v1/values/@-job")
 	c.do(200, "GET /v1/values?prefix=@")
 	c.do(200, "DELETE /v1/locks/@-job?lease=@-e&exit_code=1")

@@ -176,7 +176,7 @@ func (n *sharedNode) fillState() {
 	}
 	wg.Wait()
 	for i := range 180 {
-		n.send("web-0", "PUT", fmt.Sprint("/v1/values/web.", i), "value="+filler(lease.MaxLockValueBytes))
+		n.send("web-0", "PUT", fmt.Sprint("/v1/values/web.value.", i), "value="+filler(lease.MaxLockValueBytes))
 	}
 }
 

@@ -26,6 +26,7 @@ func TestNavigation_EachView_ShowsCountAndContents(t *testing.T) {
 	p := openPage(t, n)
 	p.awaitTexts("#navigation a", "Locks 0", "Elections 0", "Jobs 0", "Values 0", "Leases", "Cluster 1", "Timeline")
 
+	n.Put("/v1/values/a", "value", "confidential").Want(t, 200)
 	acquire(t, n, "a", "b", "c", "d")
 	for _, name := range []string{"e", "f"} {
 		n.Post("/v1/elections/"+name, "owner", "web-0", "value", "x", "ttl", "1h").Want(t, 201)
@@ -33,7 +34,6 @@ func TestNavigation_EachView_ShowsCountAndContents(t *testing.T) {
 	for _, name := range []string{"g", "h", "i"} {
 		runJob(t, n, name, "cron", "1h", 0)
 	}
-	n.Put("/v1/values/a", "value", "confidential").Want(t, 200)
 	p.awaitTexts("#navigation a", "Locks 4", "Elections 2 2 without a standby", "Jobs 3", "Values 1", "Leases", "Cluster 1", "Timeline")
 
 	for view, names := range map[string]string{
