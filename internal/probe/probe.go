@@ -31,7 +31,7 @@ type Report struct {
 
 // Health is the cluster's health as seen by the probed node. It is the summary that `sidelock status` shows.
 type Health struct {
-	State   string `json:"state"`
+	State   string `json:"state"` // empty if the node has no cluster
 	Message string `json:"message"`
 }
 
