@@ -39,7 +39,7 @@ func TestDataCompat_EarlierReleases_CanBeOpened(t *testing.T) {
 			}
 		}
 	})
-	recording.ForEach(t, root, "*.zip", checkArchivedData)
+	recording.ForEach(t, root, "[^0-9]*.zip", checkArchivedData) // the others are of the prerelease
 }
 
 // withArchivedLayout makes any node after the third a proxy, and lets a snapshot replace nearly all of the log.

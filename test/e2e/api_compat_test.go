@@ -40,6 +40,9 @@ func TestRecordedConversations_EachRelease_ResponsesMatch(t *testing.T) {
 	recording.ForEach(t, root, "*.txt", func(t *testing.T, file string) {
 		replayRecording(t, testcluster.Start(t, 1).Nodes[0], file)
 	})
+	t.Run("prerelease", func(t *testing.T) {
+		replayRecording(t, testcluster.Start(t, 1).Nodes[0], filepath.Join(root, "v1.0.0.txt"))
+	})
 }
 
 // conversations lists what -update records, by file name.
