@@ -73,6 +73,7 @@ func startCluster(ctx context.Context, n int, timing string, extraFlags ...strin
 	}
 	cl.commonFlags = []string{bin, "serve", "--raft-timing", timing,
 		"--initial-max-leases", "1000000", "--initial-max-state-mib", "1024",
+		"--cluster-name", "bench", "--bootstrap-immediately",
 		"--log-level", "warn"}
 	cl.commonFlags = append(cl.commonFlags, extraFlags...)
 	if n > 1 {

@@ -116,7 +116,7 @@ func parseFlags() (options, error) {
 }
 
 func run(ctx context.Context, o options) error {
-	flags := []string{"--bootstrap-immediately", "--cluster-name", "bench"}
+	var flags []string
 	if o.workloadName == "idle-election" { // TLS adds to the traffic
 		secretFile, err := writePeerSecret()
 		if err != nil {
