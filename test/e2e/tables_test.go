@@ -118,8 +118,8 @@ func TestTable_LostLock(t *testing.T) {
 			next.Close()
 		}
 	}
-	t.Logf("docs/concepts/comparison.md:\n| sidelock | %d to %d ms *before* the next holder started, if the holder's sidecar hung. "+
-		"If the whole host was paused, %d to %d ms after it resumed. |",
+	t.Logf("docs/concepts/comparison.md:\n| sidelock | %d to %d ms *before* the next holder starts, if the holder's sidecar hangs. "+
+		"If the whole host is paused, %d to %d ms after it resumes. |",
 		slices.Min(before).Milliseconds(), slices.Max(before).Milliseconds(),
 		slices.Min(after).Milliseconds(), slices.Max(after).Milliseconds())
 }
