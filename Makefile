@@ -18,7 +18,8 @@ E2E_FILES     = $(shell grep -lE '$(E2E_PATTERN)|selectCases|runNemesis' $(E2E_P
 E2E_SELECTED  = $(shell sed -nE 's/^func (Test[A-Za-z0-9_]*).*/\1/p' $(E2E_FILES) | paste -sd '|' -)
 
 # `make race` runs these with the build tag e2e, so `make e2e` leaves them out.
-RACE_E2E_PACKAGES := ./client ./raftnode/internal/...
+RACE_E2E_PACKAGES := ./client $(addprefix ./raftnode/internal/,forward recovery replica) \
+	./raftnode/membership $(addprefix ./raftnode/membership/,autopilot clusterview health splitbrain)
 RACE_E2E_TESTS    := TestNemesis|TestSimulation$$|TestLog_ConcurrentUse
 
 # The end-to-end tests build sidelock the way a release does.
@@ -59,16 +60,16 @@ e2e-deploy:
 
 e2e-rest:
 	$(E2E_TEST) -run '$(E2E_SELECTED)' -skip '$(RACE_E2E_TESTS)' $(E2E_PARTIAL)
-	$(E2E_TEST) $(filter-out $(E2E_PARTIAL) $(subst ...,%,$(RACE_E2E_PACKAGES)) \
+	$(E2E_TEST) $(filter-out $(E2E_PARTIAL) $(RACE_E2E_PACKAGES) \
 		$(addprefix ./test/,conformance docker e2e hostile proxies recipes),$(E2E_PACKAGES))
 	$(E2E_TEST) -tags=nextrelease -run FixedHistory ./lease
 
 # The race detector slows tests down several times. In raftnode and wal, it runs only the randomized tests that
 # exercise the whole package. The cron simulation has no goroutines.
 race: ## run the concurrent packages under the race detector
-	$(RACE_TEST) -skip TestCronSimulation ./cli ./cli/internal/process ./cli/internal/supervisor ./httpapi ./httpapi/clientconn ./server ./server/logging ./internal/budget ./internal/rafttransport ./internal/reload
+	$(RACE_TEST) -skip TestCronSimulation ./cli ./cli/internal/process ./cli/internal/supervisor ./httpapi ./httpapi/clientconn ./server ./server/logging ./internal/budget ./raftnode/internal/rafttransport ./internal/reload
 	$(RACE_TEST) -tags=e2e,nomsgpack $(RACE_E2E_PACKAGES)
-	$(RACE_TEST) -tags=e2e,nomsgpack -run '$(RACE_E2E_TESTS)' ./raftnode ./internal/store/wal
+	$(RACE_TEST) -tags=e2e,nomsgpack -run '$(RACE_E2E_TESTS)' ./raftnode ./raftnode/internal/wal
 
 lint: ## check formatting and go.mod files, run the linters, and vet for macOS and Windows
 	@files=$$(gofmt -l .) && test -z "$$files" || { echo "run gofmt on: $$files"; exit 1; }

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/sidelock/sidelock/internal/discover"
 	"github.com/sidelock/sidelock/internal/errno"
+	"github.com/sidelock/sidelock/raftnode/membership/discover"
 )
 
 // isAssignedToMachine reports whether addr is assigned to this machine, by trying to listen on it. If listening fails for

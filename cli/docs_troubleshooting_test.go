@@ -14,7 +14,7 @@ import (
 	"testing"
 
 	"github.com/sidelock/sidelock/internal/alarm"
-	"github.com/sidelock/sidelock/internal/peer"
+	"github.com/sidelock/sidelock/raftnode/peer"
 	"go.yaml.in/yaml/v3"
 )
 
@@ -169,7 +169,7 @@ func parseSources(t *testing.T, dir string) (files []*ast.File) {
 func TestTroubleshootingPage_DocumentsEveryPeerRejectionCode(t *testing.T) {
 	codeType := reflect.TypeFor[peer.RejectionCode]().Name()
 	var codes []string
-	for _, file := range parseSources(t, "../internal/peer") {
+	for _, file := range parseSources(t, "../raftnode/peer") {
 		ast.Inspect(file, func(n ast.Node) bool {
 			spec, ok := n.(*ast.ValueSpec)
 			if !ok || len(spec.Values) != 1 {

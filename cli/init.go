@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/cli/internal/display"
-	"github.com/sidelock/sidelock/internal/bootstrap"
-	"github.com/sidelock/sidelock/internal/probe"
+	"github.com/sidelock/sidelock/raftnode/membership/bootstrap"
+	"github.com/sidelock/sidelock/raftnode/membership/probe"
 )
 
 // initCommand implements `sidelock init`.

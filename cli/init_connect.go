@@ -13,9 +13,9 @@ import (
 
 	"github.com/sidelock/sidelock/cli/internal/flags"
 	"github.com/sidelock/sidelock/client/admin"
-	"github.com/sidelock/sidelock/internal/bootstrap"
-	"github.com/sidelock/sidelock/internal/peer"
-	"github.com/sidelock/sidelock/internal/probe"
+	"github.com/sidelock/sidelock/raftnode/membership/bootstrap"
+	"github.com/sidelock/sidelock/raftnode/membership/probe"
+	"github.com/sidelock/sidelock/raftnode/peer"
 	"github.com/sidelock/sidelock/server/config"
 )
 

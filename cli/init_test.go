@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sidelock/sidelock/internal/bootstrap"
-	"github.com/sidelock/sidelock/internal/peer"
-	"github.com/sidelock/sidelock/internal/probe"
+	"github.com/sidelock/sidelock/raftnode/membership/bootstrap"
+	"github.com/sidelock/sidelock/raftnode/membership/probe"
+	"github.com/sidelock/sidelock/raftnode/peer"
 )
 
 func TestInitProgress_Outcome_MatchesWhatNodeReported(t *testing.T) {

@@ -10,9 +10,9 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/sidelock/sidelock/internal/alarm"
-	"github.com/sidelock/sidelock/internal/peer"
-	"github.com/sidelock/sidelock/internal/store"
-	"github.com/sidelock/sidelock/raftnode/internal/clusterview"
+	"github.com/sidelock/sidelock/raftnode/membership/clusterview"
+	"github.com/sidelock/sidelock/raftnode/peer"
+	"github.com/sidelock/sidelock/raftnode/store"
 )
 
 const (

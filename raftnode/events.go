@@ -9,13 +9,13 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/internal/budget"
-	"github.com/sidelock/sidelock/internal/peer"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/events"
-	"github.com/sidelock/sidelock/raftnode/internal/clusterview"
-	"github.com/sidelock/sidelock/raftnode/internal/membership"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 	"github.com/sidelock/sidelock/raftnode/locks"
+	"github.com/sidelock/sidelock/raftnode/membership"
+	"github.com/sidelock/sidelock/raftnode/membership/clusterview"
+	"github.com/sidelock/sidelock/raftnode/peer"
 )
 
 // ErrNoReplica is returned when this node is a proxy, which has no replica of the state. [Node.Subscribe] also

@@ -13,8 +13,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/sidelock/sidelock/internal/store"
-	"github.com/sidelock/sidelock/internal/store/wal"
+	"github.com/sidelock/sidelock/raftnode/internal/wal"
+	"github.com/sidelock/sidelock/raftnode/store"
 	"github.com/sidelock/sidelock/test/support/faultmatrix"
 )
 

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sidelock/sidelock/raftnode/internal/membership"
+	"github.com/sidelock/sidelock/raftnode/membership"
 )
 
 // hostNames is a DNS zone for the names that start with "pod-". A lookup of a name without a record hangs.

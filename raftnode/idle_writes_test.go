@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sidelock/sidelock/internal/store"
 	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/raftnode/store"
 )
 
 // startIdleElection lets every host campaign, and returns once their renewals are aligned.

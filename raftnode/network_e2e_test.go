@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sidelock/sidelock/internal/rafttransport"
 	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/raftnode/internal/rafttransport"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
 

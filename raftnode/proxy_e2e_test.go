@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/lease"
-	"github.com/sidelock/sidelock/raftnode/internal/clusterview"
-	"github.com/sidelock/sidelock/raftnode/internal/splitbrain"
 	"github.com/sidelock/sidelock/raftnode/locks"
+	"github.com/sidelock/sidelock/raftnode/membership/clusterview"
+	"github.com/sidelock/sidelock/raftnode/membership/splitbrain"
 )
 
 // Service through a proxy recovers as quickly as through a member, however the Raft leader fails (P17).

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/lease"
-	"github.com/sidelock/sidelock/raftnode/internal/membership"
-	"github.com/sidelock/sidelock/raftnode/internal/splitbrain"
+	"github.com/sidelock/sidelock/raftnode/membership"
+	"github.com/sidelock/sidelock/raftnode/membership/splitbrain"
 )
 
 // startPartitionedClone starts copies of all hosts, which cannot reach the originals until the network heals.

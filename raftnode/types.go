@@ -2,14 +2,14 @@ package raftnode
 
 import (
 	"github.com/sidelock/sidelock/internal/alarm"
-	"github.com/sidelock/sidelock/internal/peer"
 	"github.com/sidelock/sidelock/lease"
-	"github.com/sidelock/sidelock/raftnode/internal/clusterview"
-	"github.com/sidelock/sidelock/raftnode/internal/health"
-	"github.com/sidelock/sidelock/raftnode/internal/membership"
 	"github.com/sidelock/sidelock/raftnode/internal/recovery"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 	"github.com/sidelock/sidelock/raftnode/locks"
+	"github.com/sidelock/sidelock/raftnode/membership"
+	"github.com/sidelock/sidelock/raftnode/membership/clusterview"
+	"github.com/sidelock/sidelock/raftnode/membership/health"
+	"github.com/sidelock/sidelock/raftnode/peer"
 )
 
 // These aliases expose the types of internal packages that appear in a node's configuration and status.

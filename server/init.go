@@ -11,8 +11,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sidelock/sidelock/internal/probe"
 	"github.com/sidelock/sidelock/internal/reload"
+	"github.com/sidelock/sidelock/raftnode/membership/probe"
 	"github.com/sidelock/sidelock/server/config"
 )
 

@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/sidelock/sidelock/internal/probe"
+	"github.com/sidelock/sidelock/raftnode/membership/probe"
 )
 
 func TestReadInitPermit_PermitsOnlyUntilNearTime(t *testing.T) {

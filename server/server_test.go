@@ -8,7 +8,7 @@ import (
 
 	"github.com/sidelock/sidelock/httpapi/keys"
 	"github.com/sidelock/sidelock/internal/alarm"
-	"github.com/sidelock/sidelock/internal/peer/mtls"
+	"github.com/sidelock/sidelock/raftnode/peer/mtls"
 	"github.com/sidelock/sidelock/test/support/apitest"
 )
 

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/cli/internal/display"
-	"github.com/sidelock/sidelock/internal/peer"
-	"github.com/sidelock/sidelock/internal/store"
+	"github.com/sidelock/sidelock/raftnode/peer"
+	"github.com/sidelock/sidelock/raftnode/store"
 	"github.com/sidelock/sidelock/server/fdlimit"
 )
 

@@ -15,7 +15,7 @@ import (
 
 	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/internal/errno"
-	"github.com/sidelock/sidelock/internal/peer"
+	"github.com/sidelock/sidelock/raftnode/peer"
 	"github.com/sidelock/sidelock/server/config"
 )
 

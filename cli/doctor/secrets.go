@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/cli/internal/display"
-	"github.com/sidelock/sidelock/internal/peer"
-	"github.com/sidelock/sidelock/internal/peer/mtls"
+	"github.com/sidelock/sidelock/raftnode/peer"
+	"github.com/sidelock/sidelock/raftnode/peer/mtls"
 )
 
 // checkPeerTLS loads the peer secret or certificates in the same way as a node does.

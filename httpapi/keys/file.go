@@ -16,9 +16,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/sidelock/sidelock/internal/peer/mtls"
 	"github.com/sidelock/sidelock/internal/textfile"
 	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/raftnode/peer/mtls"
 	"go.yaml.in/yaml/v3"
 )
 

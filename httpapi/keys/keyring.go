@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/sidelock/sidelock/internal/peer/mtls"
+	"github.com/sidelock/sidelock/raftnode/peer/mtls"
 )
 
 // Keyring is the set of keys currently in effect. The zero value is an empty keyring. It is safe for concurrent use.

@@ -10,13 +10,13 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/internal/alarm"
-	"github.com/sidelock/sidelock/internal/bootstrap"
-	"github.com/sidelock/sidelock/internal/peer"
-	"github.com/sidelock/sidelock/internal/probe"
-	"github.com/sidelock/sidelock/raftnode/internal/clusterview"
 	"github.com/sidelock/sidelock/raftnode/internal/forward"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
-	"github.com/sidelock/sidelock/raftnode/internal/splitbrain"
+	"github.com/sidelock/sidelock/raftnode/membership/bootstrap"
+	"github.com/sidelock/sidelock/raftnode/membership/clusterview"
+	"github.com/sidelock/sidelock/raftnode/membership/probe"
+	"github.com/sidelock/sidelock/raftnode/membership/splitbrain"
+	"github.com/sidelock/sidelock/raftnode/peer"
 )
 
 const (

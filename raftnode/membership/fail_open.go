@@ -4,8 +4,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/sidelock/sidelock/internal/bootstrap"
-	"github.com/sidelock/sidelock/internal/probe"
+	"github.com/sidelock/sidelock/raftnode/membership/bootstrap"
+	"github.com/sidelock/sidelock/raftnode/membership/probe"
 )
 
 // FailOpenTimeout is how long a node waits for a working cluster before it may fail open. The result of a probe counts

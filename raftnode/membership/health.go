@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"github.com/sidelock/sidelock/internal/peer"
-	"github.com/sidelock/sidelock/raftnode/internal/autopilot"
-	"github.com/sidelock/sidelock/raftnode/internal/clusterview"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
+	"github.com/sidelock/sidelock/raftnode/membership/autopilot"
+	"github.com/sidelock/sidelock/raftnode/membership/clusterview"
+	"github.com/sidelock/sidelock/raftnode/peer"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/sidelock/sidelock/internal/probe"
+	"github.com/sidelock/sidelock/raftnode/membership/probe"
 )
 
 // probeUnlessNameIsReachable is like probeAll, but omits the host names that resolve to a reachable node. Nodes advertise

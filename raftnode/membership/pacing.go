@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sidelock/sidelock/internal/bootstrap"
-	"github.com/sidelock/sidelock/internal/liveness"
-	"github.com/sidelock/sidelock/internal/probe"
-	"github.com/sidelock/sidelock/raftnode/internal/clusterview"
+	"github.com/sidelock/sidelock/raftnode/membership/bootstrap"
+	"github.com/sidelock/sidelock/raftnode/membership/clusterview"
+	"github.com/sidelock/sidelock/raftnode/membership/liveness"
+	"github.com/sidelock/sidelock/raftnode/membership/probe"
 )
 
 // All proxies lose the leader at the same moment, and each probe costs a TLS handshake. If hundreds of proxies probed

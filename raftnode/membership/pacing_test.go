@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sidelock/sidelock/raftnode/internal/clusterview"
+	"github.com/sidelock/sidelock/raftnode/membership/clusterview"
 )
 
 func TestSearchDelays_BusyProxiesGoFirst(t *testing.T) {

@@ -9,14 +9,14 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/sidelock/sidelock/internal/alarm"
-	"github.com/sidelock/sidelock/internal/bootstrap"
-	"github.com/sidelock/sidelock/internal/peer"
-	"github.com/sidelock/sidelock/internal/probe"
 	"github.com/sidelock/sidelock/lease"
-	"github.com/sidelock/sidelock/raftnode/internal/autopilot"
-	"github.com/sidelock/sidelock/raftnode/internal/clusterview"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
-	"github.com/sidelock/sidelock/raftnode/internal/splitbrain"
+	"github.com/sidelock/sidelock/raftnode/membership/autopilot"
+	"github.com/sidelock/sidelock/raftnode/membership/bootstrap"
+	"github.com/sidelock/sidelock/raftnode/membership/clusterview"
+	"github.com/sidelock/sidelock/raftnode/membership/probe"
+	"github.com/sidelock/sidelock/raftnode/membership/splitbrain"
+	"github.com/sidelock/sidelock/raftnode/peer"
 )
 
 // reconciler changes the cluster's membership, one server at a time, until it matches the [autopilot.Config]. It

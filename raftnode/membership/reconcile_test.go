@@ -5,9 +5,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/sidelock/sidelock/internal/peer"
-	"github.com/sidelock/sidelock/raftnode/internal/autopilot"
-	"github.com/sidelock/sidelock/raftnode/internal/clusterview"
+	"github.com/sidelock/sidelock/raftnode/membership/autopilot"
+	"github.com/sidelock/sidelock/raftnode/membership/clusterview"
+	"github.com/sidelock/sidelock/raftnode/peer"
 )
 
 // If the waiting period restarted, a cluster with frequent leader changes would never reach the next feature level.

@@ -10,10 +10,10 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/sidelock/sidelock/internal/liveness"
-	"github.com/sidelock/sidelock/internal/peer"
 	"github.com/sidelock/sidelock/raftnode/internal/forward"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
+	"github.com/sidelock/sidelock/raftnode/membership/liveness"
+	"github.com/sidelock/sidelock/raftnode/peer"
 )
 
 // removalRequest is an administrator's request to the leader to remove a member.

@@ -7,12 +7,12 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"github.com/sidelock/sidelock/internal/bootstrap"
-	"github.com/sidelock/sidelock/internal/peer"
-	"github.com/sidelock/sidelock/internal/store"
-	"github.com/sidelock/sidelock/raftnode/internal/clusterview"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
-	"github.com/sidelock/sidelock/raftnode/internal/splitbrain"
+	"github.com/sidelock/sidelock/raftnode/membership/bootstrap"
+	"github.com/sidelock/sidelock/raftnode/membership/clusterview"
+	"github.com/sidelock/sidelock/raftnode/membership/splitbrain"
+	"github.com/sidelock/sidelock/raftnode/peer"
+	"github.com/sidelock/sidelock/raftnode/store"
 )
 
 // Run joins a cluster and maintains this node's role in it until ctx is done. If the node is a proxy and its cluster is

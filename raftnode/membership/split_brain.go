@@ -8,11 +8,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sidelock/sidelock/internal/peer"
-	"github.com/sidelock/sidelock/internal/probe"
-	"github.com/sidelock/sidelock/internal/store"
 	"github.com/sidelock/sidelock/raftnode/internal/recovery"
-	"github.com/sidelock/sidelock/raftnode/internal/splitbrain"
+	"github.com/sidelock/sidelock/raftnode/membership/probe"
+	"github.com/sidelock/sidelock/raftnode/membership/splitbrain"
+	"github.com/sidelock/sidelock/raftnode/peer"
+	"github.com/sidelock/sidelock/raftnode/store"
 )
 
 // foreignCluster describes another cluster, based on its nodes' responses to one search. The zero value means that no

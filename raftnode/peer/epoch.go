@@ -16,7 +16,7 @@ import (
 // alive. Two nodes that have the same cluster ID but follow leaders of different epochs reject each other.
 //
 // Different epochs alone do not prove a clone: a node that is elected right after a restart also starts an epoch. The
-// side with the younger epoch shuts down only if the tenures of the leaders overlap (raftnode/internal/splitbrain).
+// side with the younger epoch shuts down only if the tenures of the leaders overlap (raftnode/membership/splitbrain).
 
 // An UptimeEpoch identifies a period in which the cluster has been running continuously. A Raft leader starts a new epoch
 // if it knows of none. Nodes keep the epoch only in memory, so it ends when all nodes have stopped.

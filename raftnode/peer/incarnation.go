@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/internal/alarm"
-	"github.com/sidelock/sidelock/internal/liveness"
+	"github.com/sidelock/sidelock/raftnode/membership/liveness"
 )
 
 // This file detects data directories that were copied or rolled back, for example by restoring a disk snapshot. A

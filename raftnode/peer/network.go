@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/sidelock/sidelock/internal/discover"
+	"github.com/sidelock/sidelock/raftnode/membership/discover"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/sidelock/sidelock/internal/discover"
+	"github.com/sidelock/sidelock/raftnode/membership/discover"
 )
 
 // slowResolver is a Resolver that responds after a delay.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/internal/alarm"
-	"github.com/sidelock/sidelock/internal/liveness"
+	"github.com/sidelock/sidelock/raftnode/membership/liveness"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/sidelock/sidelock/internal/store/wal"
+	"github.com/sidelock/sidelock/raftnode/internal/wal"
 )
 
 // dirWithVote returns the directory and the content of a raft.db with a term and a vote.

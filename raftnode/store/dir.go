@@ -12,7 +12,7 @@ import (
 
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
-	"github.com/sidelock/sidelock/internal/store/wal"
+	"github.com/sidelock/sidelock/raftnode/internal/wal"
 )
 
 // Options configures a data directory when it is opened.

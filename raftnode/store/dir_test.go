@@ -13,8 +13,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/sidelock/sidelock/internal/bootstrap"
-	"github.com/sidelock/sidelock/internal/peer"
+	"github.com/sidelock/sidelock/raftnode/membership/bootstrap"
+	"github.com/sidelock/sidelock/raftnode/peer"
 )
 
 func TestNodeID_SurvivesReopenButNotWipe(t *testing.T) {

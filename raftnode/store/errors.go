@@ -9,7 +9,7 @@ import (
 	"syscall"
 
 	"github.com/sidelock/sidelock/internal/errno"
-	"github.com/sidelock/sidelock/internal/peer"
+	"github.com/sidelock/sidelock/raftnode/peer"
 )
 
 // ErrInUse is returned by Open while another process has the directory open.

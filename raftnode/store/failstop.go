@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/sidelock/sidelock/internal/store/wal"
+	"github.com/sidelock/sidelock/raftnode/internal/wal"
 )
 
 // StallTimeout is how long one disk operation may take before the disk is considered stalled and the process exits.

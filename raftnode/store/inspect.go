@@ -7,7 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/sidelock/sidelock/internal/peer"
+	"github.com/sidelock/sidelock/raftnode/peer"
 )
 
 // DirStatus describes a data directory, as returned by [Inspect].

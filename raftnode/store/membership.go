@@ -12,8 +12,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/sidelock/sidelock/internal/bootstrap"
-	"github.com/sidelock/sidelock/internal/peer"
+	"github.com/sidelock/sidelock/raftnode/membership/bootstrap"
+	"github.com/sidelock/sidelock/raftnode/peer"
 )
 
 const membershipFile = "membership.json"

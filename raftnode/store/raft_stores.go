@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"github.com/sidelock/sidelock/internal/store/wal"
+	"github.com/sidelock/sidelock/raftnode/internal/wal"
 )
 
 // LogCacheEntries is the number of recent log entries that are cached in memory. An entry has at most 256 KiB of

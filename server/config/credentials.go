@@ -9,8 +9,8 @@ import (
 	"github.com/sidelock/sidelock/httpapi/clientconn"
 	"github.com/sidelock/sidelock/httpapi/keys"
 	"github.com/sidelock/sidelock/internal/alarm"
-	"github.com/sidelock/sidelock/internal/peer/mtls"
 	"github.com/sidelock/sidelock/internal/reload"
+	"github.com/sidelock/sidelock/raftnode/peer/mtls"
 )
 
 // LoadPeerCredentials loads the secret or certificates for the peer port and reloads them on change until ctx is done. It

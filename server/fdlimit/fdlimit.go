@@ -4,7 +4,7 @@ package fdlimit
 
 import (
 	"github.com/sidelock/sidelock/httpapi"
-	"github.com/sidelock/sidelock/internal/peer"
+	"github.com/sidelock/sidelock/raftnode/peer"
 )
 
 // ReservedFDs is the number of file descriptors that a node sets aside for its data, log, listeners and connections to

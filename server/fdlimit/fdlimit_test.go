@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/sidelock/sidelock/httpapi"
-	"github.com/sidelock/sidelock/internal/peer"
+	"github.com/sidelock/sidelock/raftnode/peer"
 )
 
 func TestAllocate_AnyLimit_KeepsReserve(t *testing.T) {

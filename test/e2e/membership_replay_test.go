@@ -9,8 +9,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/sidelock/sidelock/internal/store"
 	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/raftnode/store"
 	"github.com/sidelock/sidelock/test/support/testcluster"
 	"github.com/sidelock/sidelock/test/support/testenv"
 )

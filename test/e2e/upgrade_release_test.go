@@ -6,13 +6,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 	"path/filepath"
 	"reflect"
 	"strings"
 	"testing"
 
-	"github.com/sidelock/sidelock/internal/store"
 	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/raftnode/store"
 	"github.com/sidelock/sidelock/test/support/recording"
 	"github.com/sidelock/sidelock/test/support/testcluster"
 	"github.com/sidelock/sidelock/test/support/testenv"
@@ -29,9 +31,13 @@ const (
 func buildForUpgrade(t *testing.T, source testcluster.Source) string {
 	t.Helper()
 	files := map[string]string{}
-	for _, dir := range []string{"raftnode/internal/autopilot", "raftnode/internal/replica"} {
-		content := string(recording.Read(t, filepath.Join(string(source), dir, "nextrelease.go")))
-		files[dir+"/overlay.go"] = strings.TrimPrefix(content, "//go:build nextrelease")
+	for _, name := range []string{"autopilot", "replica"} { // releases keep them in different directories
+		paths, err := fs.Glob(os.DirFS(string(source)), "raftnode/*/"+name+"/nextrelease.go")
+		if err != nil || len(paths) != 1 {
+			t.Fatalf("got %v and error %v, want one nextrelease.go in package %s", paths, err, name)
+		}
+		content := string(recording.Read(t, filepath.Join(string(source), paths[0])))
+		files[filepath.Dir(paths[0])+"/overlay.go"] = strings.TrimPrefix(content, "//go:build nextrelease")
 	}
 	return source.Build(t, files)
 }

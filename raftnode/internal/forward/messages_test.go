@@ -3,8 +3,8 @@ package forward
 import (
 	"testing"
 
-	"github.com/sidelock/sidelock/raftnode/internal/clusterview"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
+	"github.com/sidelock/sidelock/raftnode/membership/clusterview"
 	"github.com/sidelock/sidelock/test/support/golden"
 )
 

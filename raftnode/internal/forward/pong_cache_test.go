@@ -6,9 +6,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/sidelock/sidelock/internal/liveness"
-	"github.com/sidelock/sidelock/internal/peer"
-	"github.com/sidelock/sidelock/raftnode/internal/clusterview"
+	"github.com/sidelock/sidelock/raftnode/membership/clusterview"
+	"github.com/sidelock/sidelock/raftnode/membership/liveness"
+	"github.com/sidelock/sidelock/raftnode/peer"
 )
 
 // publishView makes the table's node the leader of a cluster with the given number of proxies.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/sidelock/sidelock/internal/liveness"
+	"github.com/sidelock/sidelock/raftnode/membership/liveness"
 )
 
 const (

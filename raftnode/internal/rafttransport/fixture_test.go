@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"github.com/sidelock/sidelock/internal/peer"
+	"github.com/sidelock/sidelock/raftnode/peer"
 	"github.com/sidelock/sidelock/test/support/simnet"
 )
 

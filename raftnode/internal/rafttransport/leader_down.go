@@ -7,7 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/sidelock/sidelock/internal/errno"
-	"github.com/sidelock/sidelock/internal/peer"
+	"github.com/sidelock/sidelock/raftnode/peer"
 )
 
 // When a process is killed, the kernel closes its connections and refuses new ones, but a hashicorp/raft follower

@@ -9,8 +9,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/sidelock/sidelock/internal/liveness"
-	"github.com/sidelock/sidelock/internal/peer"
+	"github.com/sidelock/sidelock/raftnode/membership/liveness"
+	"github.com/sidelock/sidelock/raftnode/peer"
 )
 
 const (

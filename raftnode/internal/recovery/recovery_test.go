@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"github.com/sidelock/sidelock/internal/store"
 	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/raftnode/store"
 )
 
 // newQuorumLostDir creates the data directory of one member of a three-node cluster that has never granted a lock.

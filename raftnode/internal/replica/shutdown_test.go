@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"github.com/sidelock/sidelock/internal/store"
+	"github.com/sidelock/sidelock/raftnode/store"
 )
 
 // blockingFSM blocks in Apply until unblock is closed.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sidelock/sidelock/internal/peer"
+	"github.com/sidelock/sidelock/raftnode/peer"
 )
 
 // observations holds everything that a node knows after a round of probes. Its methods choose the node's next

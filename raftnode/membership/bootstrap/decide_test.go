@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/sidelock/sidelock/internal/peer"
+	"github.com/sidelock/sidelock/raftnode/peer"
 )
 
 // stubProber returns a fixed status for each address.

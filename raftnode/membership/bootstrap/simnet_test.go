@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sidelock/sidelock/internal/peer"
+	"github.com/sidelock/sidelock/raftnode/peer"
 )
 
 // simNetwork simulates a set of nodes, their disks and the network between them, in fake time.

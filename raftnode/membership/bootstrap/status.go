@@ -3,7 +3,7 @@ package bootstrap
 import (
 	"fmt"
 
-	"github.com/sidelock/sidelock/internal/peer"
+	"github.com/sidelock/sidelock/raftnode/peer"
 )
 
 // ProtocolVersion is the version of the bootstrap protocol. Nodes with different versions do not bootstrap a cluster

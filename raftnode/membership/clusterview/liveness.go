@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sidelock/sidelock/internal/liveness"
-	"github.com/sidelock/sidelock/internal/peer"
+	"github.com/sidelock/sidelock/raftnode/membership/liveness"
+	"github.com/sidelock/sidelock/raftnode/peer"
 )
 
 // maxListedProxies is the maximum number of proxies that a LivenessReport lists individually.

@@ -6,8 +6,8 @@ import (
 	"maps"
 	"time"
 
-	"github.com/sidelock/sidelock/internal/peer"
-	"github.com/sidelock/sidelock/internal/store"
+	"github.com/sidelock/sidelock/raftnode/peer"
+	"github.com/sidelock/sidelock/raftnode/store"
 )
 
 const (

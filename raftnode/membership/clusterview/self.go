@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/internal/alarm"
-	"github.com/sidelock/sidelock/internal/peer"
+	"github.com/sidelock/sidelock/raftnode/peer"
 )
 
 // Self describes the local node: its identity and the cluster that it belongs to. All methods are safe for concurrent

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/sidelock/sidelock/internal/peer"
+	"github.com/sidelock/sidelock/raftnode/peer"
 )
 
 // A proxy switches to the cluster that replaced its own while it is sending hellos.

@@ -12,10 +12,10 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/sidelock/sidelock/internal/alarm"
-	"github.com/sidelock/sidelock/internal/peer"
-	"github.com/sidelock/sidelock/internal/probe"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
-	"github.com/sidelock/sidelock/raftnode/internal/splitbrain"
+	"github.com/sidelock/sidelock/raftnode/membership/probe"
+	"github.com/sidelock/sidelock/raftnode/membership/splitbrain"
+	"github.com/sidelock/sidelock/raftnode/peer"
 )
 
 // Table holds a record for each other node, along with what the leader and other nodes report about the cluster. All

@@ -7,8 +7,8 @@ import (
 	"reflect"
 	"slices"
 
-	"github.com/sidelock/sidelock/internal/peer"
-	"github.com/sidelock/sidelock/raftnode/internal/autopilot"
+	"github.com/sidelock/sidelock/raftnode/membership/autopilot"
+	"github.com/sidelock/sidelock/raftnode/peer"
 )
 
 // Role is a node's role in the cluster.

@@ -1,7 +1,7 @@
 // Package discover resolves the entries of --join to the addresses of potential peers. Every call repeats the
 // lookups.
 //
-// The package does not know which nodes listen at those addresses; the bootstrap protocol (internal/bootstrap) and
+// The package does not know which nodes listen at those addresses; the bootstrap protocol (raftnode/membership/bootstrap) and
 // the peer handshake verify that. It must never hide that a result is incomplete, however, because two halves of a
 // set of nodes could then bootstrap separate clusters. It therefore follows these rules:
 //

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/internal/alarm"
-	"github.com/sidelock/sidelock/internal/peer"
-	"github.com/sidelock/sidelock/raftnode/internal/clusterview"
+	"github.com/sidelock/sidelock/raftnode/membership/clusterview"
+	"github.com/sidelock/sidelock/raftnode/peer"
 )
 
 // parseMembers builds members from specs of the form name:role, where role is v (voter), s (non-voter) or a (proxy),

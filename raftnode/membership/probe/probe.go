@@ -11,8 +11,8 @@ import (
 	"net"
 	"time"
 
-	"github.com/sidelock/sidelock/internal/bootstrap"
-	"github.com/sidelock/sidelock/internal/peer"
+	"github.com/sidelock/sidelock/raftnode/membership/bootstrap"
+	"github.com/sidelock/sidelock/raftnode/peer"
 )
 
 // Timeout limits one probe and its response. It is extended by the round-trip allowance; see [peer.Mux.WithRTTAllowance].

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sidelock/sidelock/internal/liveness"
-	"github.com/sidelock/sidelock/internal/peer"
+	"github.com/sidelock/sidelock/raftnode/membership/liveness"
+	"github.com/sidelock/sidelock/raftnode/peer"
 )
 
 // Relation describes how the cluster of a responding node relates to this node's cluster.

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sidelock/sidelock/internal/peer"
+	"github.com/sidelock/sidelock/raftnode/peer"
 	"github.com/sidelock/sidelock/test/support/testenv"
 	"pgregory.net/rapid"
 )

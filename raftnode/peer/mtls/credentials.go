@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/internal/alarm"
-	"github.com/sidelock/sidelock/internal/peer"
 	"github.com/sidelock/sidelock/internal/reload"
+	"github.com/sidelock/sidelock/raftnode/peer"
 )
 
 // Manager holds the credentials of one node, reloads them when they change, and decides which peers to accept. All

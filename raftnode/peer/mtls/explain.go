@@ -7,7 +7,7 @@ import (
 	"net"
 	"reflect"
 
-	"github.com/sidelock/sidelock/internal/peer"
+	"github.com/sidelock/sidelock/raftnode/peer"
 )
 
 // The TLS alerts that a peer sends when it rejects a certificate or protocol (RFC 8446, section 6).

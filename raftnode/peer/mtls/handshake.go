@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"net"
 
-	"github.com/sidelock/sidelock/internal/peer"
+	"github.com/sidelock/sidelock/raftnode/peer"
 )
 
 // alpnProtocol is the application protocol that peers negotiate in the TLS handshake. Other services may use the same

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sidelock/sidelock/internal/peer"
+	"github.com/sidelock/sidelock/raftnode/peer"
 	"github.com/sidelock/sidelock/test/support/simnet"
 )
 

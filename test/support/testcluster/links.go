@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sidelock/sidelock/internal/peer"
+	"github.com/sidelock/sidelock/raftnode/peer"
 )
 
 // Links controls the network between the nodes of a cluster that was started with [StartWithLinks]. Nodes are identified
