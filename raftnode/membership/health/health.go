@@ -153,7 +153,7 @@ func (r *Report) describeNoQuorum(in Input, s *memberSummary) {
 		r.Message = fmt.Sprintf("unavailable: %s lost %s data, so quorum is lost", namesHavePhrase(s.votersWithLostData),
 			possessivePronoun(s.votersWithLostData))
 		r.Problems = slices.Insert(r.Problems, 0, remountAdvice(s.votersWithLostData),
-			recoveryAdvice(cmp.Or(joinNames(s.votersWithData), "a non-voter"), cmp.Or(in.DataDir, "DIR")))
+			recoveryAdvice(s.votersWithData, cmp.Or(in.DataDir, "DIR")))
 	case s.healthyVoters+s.laggingVoters >= s.quorum:
 		r.Message = fmt.Sprintf("unavailable: the log is replicated to %d of %s; quorum requires %d", s.healthyVoters,
 			formatCount(s.voters, "voter"), s.quorum)
@@ -218,14 +218,17 @@ func remountAdvice(lost []string) string {
 		"node; no data will be lost"
 }
 
-// recoveryAdvice lists the steps to recover the cluster from the data of the members named in sources. dir is this
+// recoveryAdvice lists the steps to recover the cluster from the data of the voters named in sources. dir is this
 // node's data directory, which is usually the same path on all nodes.
-func recoveryAdvice(sources, dir string) string {
-	return "only if the disks are permanently lost, use `sidelock recover` with the data of " + sources + ": (1) stop all " +
-		"nodes; (2) compare the remaining data using `sidelock recover --show --data-dir " + dir + "`; (3) on the machine with " +
-		"the highest term, then index, run `sidelock recover --data-dir " + dir + "` and start that node; (4) once " +
-		"`sidelock status` shows that it has a quorum, move the data " +
-		"directories of all other nodes away and start them. See " + recoveryGuideURL
+func recoveryAdvice(sources []string, dir string) string {
+	if len(sources) == 0 { // the procedure depends on whether a non-voter or a backup is left
+		return "only if the disks are permanently lost, follow " + recoveryGuideURL
+	}
+	return "only if the disks are permanently lost, use `sidelock recover` with the data of " + joinNames(sources) +
+		": (1) stop all nodes; (2) compare the remaining data using `sidelock recover --show --data-dir " + dir + "`; " +
+		"(3) on the machine with the highest term, then index, run `sidelock recover --data-dir " + dir + "` and start that " +
+		"node; (4) once `sidelock status` shows that it has a quorum, move the data directories of all other nodes away and " +
+		"start them. See " + recoveryGuideURL
 }
 
 // Text returns the message followed by the causes.

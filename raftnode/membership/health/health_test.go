@@ -279,6 +279,9 @@ func TestEvaluate_Causes_IncludeRemedy(t *testing.T) {
 			[]string{"is the data disk mounted on n1 and n2? If not, stop the node",
 				"only if the disks are permanently lost, use `sidelock recover` with the data of n3: (1) stop all nodes; " +
 					"(2) compare the remaining data using `sidelock recover --show --data-dir /data`"}, nil},
+		"data of all voters lost": {modified(clusterWithLeader("n1:v!%", "n2:v!%", "n3:v!%", "n4:a"), dropLeader),
+			[]string{"is the data disk mounted on n1, n2 and n3? If not, stop the node",
+				"only if the disks are permanently lost, follow " + recoveryGuideURL}, nil},
 		"no quorum": {modified(clusterWithLeader("n1:v", "n2:v!", "n3:v."), dropLeader), []string{"n2 is unreachable",
 			"bring the missing voters back first; the cluster then resumes with all of its data. Only if their data is " +
 				"permanently lost, follow https://github.com/sidelock/sidelock/blob/main/docs/operations/quorum-loss.md"},
