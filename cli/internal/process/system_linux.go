@@ -40,9 +40,10 @@ func killGroupAtExit(pgid int) {
 		return // this is only a fallback
 	}
 	for _, fd := range ends {
-		_, _ = unix.FcntlInt(uintptr(fd), unix.F_SETOWN, -pgid)
+		// The owner comes last, because gVisor signals it as soon as O_ASYNC is set on a pipe that is writable.
+		_, _ = unix.FcntlInt(uintptr(fd), unix.F_SETFL, unix.O_ASYNC)
 		if _, err := unix.FcntlInt(uintptr(fd), unix.F_SETSIG, int(unix.SIGKILL)); err == nil {
-			_, _ = unix.FcntlInt(uintptr(fd), unix.F_SETFL, unix.O_ASYNC)
+			_, _ = unix.FcntlInt(uintptr(fd), unix.F_SETOWN, -pgid)
 		}
 	}
 }
