@@ -20,6 +20,7 @@ func TestFindID_RejectedLine_ReturnsTopLevelID(t *testing.T) {
 		`{"id":[7]}`:                       0,
 		`{"id":-7}`:                        0,
 		`{"id":7,`:                         0,
+		`{"id":7}{"id":8}`:                 0,
 		`["id",7]`:                         0,
 		`7`:                                0,
 		``:                                 0,
