@@ -33,3 +33,23 @@ func TestQueryUnlessDone_CallerAtItsShare_DelaysOnlyThatCaller(t *testing.T) {
 		wantResults("after the earlier queries", 1)
 	})
 }
+
+func TestQueryUnlessDone_ReplicaLags_RunsOneQueryAtATime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newTestFSM(nil)
+		m.lag.recordEntry(m.lag.maxAge+1, m.bootClock())
+		running := m.runningQueries.TryReserve("busy", 1)
+		var finished atomic.Bool
+		go func() {
+			_, ok := m.QueryUnlessDone(nil, "busy", lease.Query{Type: lease.QueryBarrier}, 0)
+			finished.Store(ok)
+		}()
+		if synctest.Wait(); finished.Load() {
+			t.Error("the query ran beside another")
+		}
+		running.Release()
+		if synctest.Wait(); !finished.Load() {
+			t.Error("the query did not run after the other had finished")
+		}
+	})
+}
