@@ -139,8 +139,15 @@ func buildModuleProxy(t *testing.T, repo sandbox) string {
 // dependencyProxy returns the URL of a module proxy with the server's dependencies, which reads the user's module cache.
 func dependencyProxy(t *testing.T) string {
 	t.Helper()
-	run(t, nil, "go", "mod", "graph") // downloads the go.mod files that building the server did not need
-	return "file://" + strings.TrimSpace(run(t, nil, "go", "env", "GOMODCACHE")) + "/cache/download"
+	return "file://" + downloadDependencies(t) + "/cache/download"
+}
+
+// downloadDependencies returns the user's module cache, after it has added what the server needs with any build tags.
+func downloadDependencies(t *testing.T) string {
+	t.Helper()
+	run(t, nil, "go", "mod", "download")
+	run(t, nil, "go", "mod", "graph") // downloads the go.mod files that building the server does not need
+	return strings.TrimSpace(run(t, nil, "go", "env", "GOMODCACHE"))
 }
 
 // newGoApp returns an application for Go 1.27 that imports the client, but does not require its module yet.

@@ -295,9 +295,8 @@ func (u user) wantWorkingBinary(t *testing.T, name string) {
 // sharedModuleCache returns the setting with which a clone builds from the modules that the tests have downloaded.
 func sharedModuleCache(t *testing.T) string {
 	t.Helper()
-	run(t, nil, "go", "-C", "../..", "list", "-deps", ".", "./tools/manpages")
 	run(t, nil, "go", "-C", "../..", "list", "-modfile=tools/mod/go.mod", "-deps", "github.com/goreleaser/nfpm/v2/cmd/nfpm")
-	return "GOMODCACHE=" + strings.TrimSpace(run(t, nil, "go", "env", "GOMODCACHE"))
+	return "GOMODCACHE=" + downloadDependencies(t)
 }
 
 func requireFiles(t *testing.T, patterns ...string) {
