@@ -34,22 +34,38 @@ func TestQueryUnlessDone_CallerAtItsShare_DelaysOnlyThatCaller(t *testing.T) {
 	})
 }
 
-func TestQueryUnlessDone_ReplicaLags_RunsOneQueryAtATime(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		m := newTestFSM(nil)
-		m.lag.recordEntry(m.lag.maxAge+1, m.bootClock())
-		running := m.runningQueries.TryReserve("busy", 1)
-		var finished atomic.Bool
-		go func() {
-			_, ok := m.QueryUnlessDone(nil, "busy", lease.Query{Type: lease.QueryBarrier}, 0)
-			finished.Store(ok)
-		}()
-		if synctest.Wait(); finished.Load() {
-			t.Error("the query ran beside another")
-		}
-		running.Release()
-		if synctest.Wait(); !finished.Load() {
-			t.Error("the query did not run after the other had finished")
-		}
-	})
+func TestQueryUnlessDone_Lag_RunsOneAtATimeOnlyOnFollower(t *testing.T) {
+	for _, tt := range []struct {
+		name       string
+		lags       bool
+		leaderTerm uint64
+		wantWait   bool
+	}{
+		{"lagging follower", true, 0, true},
+		{"current follower", false, 0, false},
+		{"lagging leader", true, 1, false},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				m := newTestFSM(nil)
+				m.leaderTerm.Store(tt.leaderTerm)
+				if tt.lags {
+					m.lag.recordEntry(m.lag.maxAge+1, m.bootClock())
+				}
+				m.laggingQueryTurn <- struct{}{} // another query is running
+				var finished atomic.Bool
+				go func() {
+					_, ok := m.QueryUnlessDone(nil, "caller", lease.Query{Type: lease.QueryBarrier}, 0)
+					finished.Store(ok)
+				}()
+				if synctest.Wait(); finished.Load() == tt.wantWait {
+					t.Errorf("finished beside another query: %t, want %t", finished.Load(), !tt.wantWait)
+				}
+				<-m.laggingQueryTurn
+				if synctest.Wait(); !finished.Load() {
+					t.Error("the query did not run after the other had finished")
+				}
+			})
+		})
+	}
 }
