@@ -65,6 +65,9 @@ func TestQueryUnlessDone_Lag_RunsOneAtATimeOnlyOnFollower(t *testing.T) {
 				if synctest.Wait(); !finished.Load() {
 					t.Error("the query did not run after the other had finished")
 				}
+				if len(m.laggingQueryTurn) != 0 {
+					t.Error("the query kept its turn")
+				}
 			})
 		})
 	}
