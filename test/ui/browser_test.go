@@ -277,11 +277,13 @@ func (p *page) load(action chromedp.Action[chromedp.Void]) {
 	}
 }
 
-// search replaces the text of the search box by typing.
+// search replaces the text of the search box by typing, and waits until the page has applied all of it. The rows alone
+// do not show that, because a part of the text may find the same ones.
 func (p *page) search(text string) {
 	p.t.Helper()
 	mustEvaluate[any](p, "{const s = document.querySelector('#search'); s.value = ''; s.focus()}")
 	p.press(text)
+	p.awaitEqual("new URLSearchParams(location.search).get('search') ?? ''", strings.TrimSpace(text))
 }
 
 func (p *page) press(keys string) {
