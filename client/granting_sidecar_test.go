@@ -92,7 +92,7 @@ func (gs *grantingSidecar) handlePipeline(w http.ResponseWriter, r *http.Request
 	gs.open.Add(1)
 	defer gs.open.Add(-1)
 	first := gs.pipelines.Add(1) == 1
-	held, running := map[string]*grantedHold{}, 0
+	held, running := map[string]*grantedHold{}, map[uint64]bool{}
 	servePipeline(w, r, func(call *api.PipelineRequest) any {
 		gs.awaitRunning()
 		if first && gs.isFirstPipelineDead() {
@@ -113,8 +113,8 @@ func (gs *grantingSidecar) handlePipeline(w http.ResponseWriter, r *http.Request
 			case call.Owner == "queued":
 				return &api.PipelineEvent{ID: call.ID, Event: "queued", Position: 1}
 			case call.Owner == "slow":
-				if running++; running == 512 {
-					gs.t.Error("512 requests are in flight, so a sidecar would stop reading keepalives")
+				if running[call.ID] = true; len(running) == 512 {
+					gs.t.Error("512 acquires are in flight, so a sidecar would reject the next")
 				}
 				return nil
 			}
@@ -124,6 +124,8 @@ func (gs *grantingSidecar) handlePipeline(w http.ResponseWriter, r *http.Request
 			return grantResponse(call, 15*time.Second)
 		case "keepalive":
 			return &api.PipelineKeepAlive{ID: call.ID, Status: http.StatusOK, Holds: gs.listRenewed(held)}
+		case "cancel", "abandon":
+			delete(running, call.RequestID)
 		case "release":
 			gs.releasedAt.Store(time.Now().UnixNano())
 		}

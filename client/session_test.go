@@ -17,11 +17,14 @@ func TestLock_ManyPendingRequests_HeldLockSurvives(t *testing.T) {
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		c := (&grantingSidecar{t: t}).newClient(s)
 		l := mustHold(t, c, "nightly", LockOptions{TTL: 3 * time.Second})
-		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
-		defer cancel()
 		var others sync.WaitGroup
 		for i := range 2000 {
-			others.Go(func() { _, _ = c.TryLock(ctx, fmt.Sprint("order-", i), LockOptions{Owner: "slow"}) })
+			// The callers give up one by one, so that later requests take the freed slots.
+			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second+time.Duration(i)*time.Millisecond)
+			others.Go(func() {
+				defer cancel()
+				_, _ = c.TryLock(ctx, fmt.Sprint("order-", i), LockOptions{Owner: "slow"})
+			})
 		}
 		others.Wait()
 		wantNotCanceled(t, l.Context())
