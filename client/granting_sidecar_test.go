@@ -114,7 +114,7 @@ func (gs *grantingSidecar) handlePipeline(w http.ResponseWriter, r *http.Request
 				return &api.PipelineEvent{ID: call.ID, Event: "queued", Position: 1}
 			case call.Owner == "slow":
 				if running[call.ID] = true; len(running) == 512 {
-					gs.t.Error("512 acquires are in flight, so a sidecar would reject the next")
+					gs.t.Error("the client has 512 acquires open, so a sidecar would reject the next")
 				}
 				return nil
 			}
@@ -125,7 +125,7 @@ func (gs *grantingSidecar) handlePipeline(w http.ResponseWriter, r *http.Request
 		case "keepalive":
 			return &api.PipelineKeepAlive{ID: call.ID, Status: http.StatusOK, Holds: gs.listRenewed(held)}
 		case "cancel", "abandon":
-			delete(running, call.RequestID)
+			delete(running, call.RequestID) // a real sidecar counts it until its command has a result
 		case "release":
 			gs.releasedAt.Store(time.Now().UnixNano())
 		}

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/sidelock/sidelock/api"
@@ -15,7 +16,8 @@ import (
 
 func TestLock_ManyPendingRequests_HeldLockSurvives(t *testing.T) {
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
-		c := (&grantingSidecar{t: t}).newClient(s)
+		f := &grantingSidecar{t: t}
+		c := f.newClient(s)
 		l := mustHold(t, c, "nightly", LockOptions{TTL: 3 * time.Second})
 		var others sync.WaitGroup
 		for i := range 2000 {
@@ -25,8 +27,12 @@ func TestLock_ManyPendingRequests_HeldLockSurvives(t *testing.T) {
 				defer cancel()
 				_, _ = c.TryLock(ctx, fmt.Sprint("order-", i), LockOptions{Owner: "slow"})
 			})
+			synctest.Wait() // the requests queue in the order of their deadlines
 		}
 		others.Wait()
+		if sent := f.holds.Load(); sent <= 512 {
+			t.Errorf("sent %d acquires, too few to test the limit", sent)
+		}
 		wantNotCanceled(t, l.Context())
 		mustRelease(t, l)
 	})
