@@ -119,6 +119,32 @@ func (cl *cluster) addProxy(ctx context.Context) error {
 	return cl.addReadyNode(ctx, "--role", "proxy")
 }
 
+// growTo adds nodes with the default role until there are n. Those from index firstProxy on are proxies.
+func (cl *cluster) growTo(ctx context.Context, n int) error {
+	for i := len(cl.nodes); i < n; i++ {
+		if err := cl.addReadyNode(ctx); err != nil {
+			return err
+		}
+		// The Raft leader picks its non-voters from all connected nodes, so the next one must not start earlier.
+		if i < firstProxy {
+			if err := waitFor(ctx, func() error { return cl.checkRole(i, "non-voter") }); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// checkRole fails unless node i reports that it has the given role.
+func (cl *cluster) checkRole(i int, role string) error {
+	var got api.Cluster
+	err := getJSON(cl.apiAddrs[i], "/v1/cluster", &got)
+	if err == nil && (got.Node.Role == nil || *got.Node.Role != role) {
+		err = fmt.Errorf("node %s is not a %s", got.Node.Name, role)
+	}
+	return err
+}
+
 // addReadyNode starts an additional node on free ports and waits until it is ready.
 func (cl *cluster) addReadyNode(ctx context.Context, extraFlags ...string) error {
 	ports, err := freePorts(2)
@@ -173,24 +199,42 @@ func freePorts(n int) ([]string, error) {
 }
 
 func (cl *cluster) waitReady(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
-	defer cancel()
 	for _, addr := range cl.apiAddrs {
-		for {
-			if resp, err := statusClient.Get("http://" + addr + "/readyz?quorum=1"); err == nil {
-				resp.Body.Close()
-				if resp.StatusCode == http.StatusOK {
-					break
-				}
-			}
-			select {
-			case <-ctx.Done():
-				return fmt.Errorf("node at %s did not become ready: %w", addr, ctx.Err())
-			case <-time.After(20 * time.Millisecond):
-			}
+		if err := waitFor(ctx, func() error { return checkReady(addr) }); err != nil {
+			return fmt.Errorf("node at %s did not become ready: %w", addr, err)
 		}
 	}
 	return nil
+}
+
+// checkReady fails unless the node at addr is ready and reaches a quorum.
+func checkReady(addr string) error {
+	resp, err := statusClient.Get("http://" + addr + "/readyz?quorum=1")
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		return fmt.Errorf("GET /readyz: %s", resp.Status)
+	}
+	return nil
+}
+
+// waitFor polls check until it succeeds. After readyTimeout, or once ctx is done, it returns the last error.
+func waitFor(ctx context.Context, check func() error) error {
+	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
+	defer cancel()
+	for {
+		err := check()
+		if err == nil {
+			return nil
+		}
+		select {
+		case <-ctx.Done():
+			return fmt.Errorf("%w: %w", ctx.Err(), err)
+		case <-time.After(20 * time.Millisecond):
+		}
+	}
 }
 
 // targetAddrs returns the API addresses to send load to: those of all nodes, of the Raft leader, or of the followers.

@@ -19,3 +19,22 @@ func TestRunFailover_OneTrial_Completes(t *testing.T) {
 		t.Fatal(err)
 	}
 }
+
+// The benchmark of an idle election measures the disk of one proxy, which it must choose before the nodes start.
+func TestGrowTo_MoreNodesThanMembers_LastOnesAreProxies(t *testing.T) {
+	*program = testcluster.Binary()
+	cl, err := startCluster(t.Context(), 3, "lan")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer cl.stop()
+	added := []string{"non-voter", "non-voter", "proxy", "proxy"}
+	if err := cl.growTo(t.Context(), 3+len(added)); err != nil {
+		t.Fatal(err)
+	}
+	for i, role := range added {
+		if err := cl.checkRole(3+i, role); err != nil {
+			t.Error(err)
+		}
+	}
+}

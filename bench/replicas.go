@@ -83,8 +83,8 @@ func (r *streamReplica) observe(ctx context.Context, report func(string)) error 
 // measureElection runs one of electionWorkloads with n replicas. In an idle election, each has a sidecar of its own.
 func measureElection(ctx context.Context, cl *cluster, o options, n int) (r result, err error) {
 	idle := o.workloadName == "idle-election"
-	for idle && len(cl.nodes) < n {
-		if err := cl.addReadyNode(ctx); err != nil {
+	if idle {
+		if err := cl.growTo(ctx, n); err != nil {
 			return r, err
 		}
 	}
@@ -120,17 +120,7 @@ func measureIdleElection(ctx context.Context, cl *cluster, replicas []replica) (
 	}
 	cost, err := meter.measure(ctx, replicas)
 	if meter.proxyDir != "" {
-		err = errors.Join(err, checkProxy(cl.apiAddrs[firstProxy]))
+		err = errors.Join(err, cl.checkRole(firstProxy, "proxy"))
 	}
 	return cost, errors.Join(err, cl.waitReady(ctx)) // a dead node would look cheap
-}
-
-// checkProxy fails unless the node at addr is a proxy.
-func checkProxy(addr string) error {
-	var got api.Cluster
-	err := getJSON(addr, "/v1/cluster", &got)
-	if err == nil && (got.Node.Role == nil || *got.Node.Role != "proxy") {
-		err = fmt.Errorf("node %s is not a proxy", got.Node.Name)
-	}
-	return err
 }
