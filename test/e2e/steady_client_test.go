@@ -25,7 +25,8 @@ import (
 const steadyInterval = 100 * time.Millisecond
 
 // steadyClient locks, reads and leads through the Go client and `sidelock run`, with their default timeouts. Any error or
-// lost grant fails the test.
+// lost grant fails the test. Its long-lived grants have the default TTL only with -timing, because a node on a busy
+// machine can take longer to restart than that TTL allows.
 type steadyClient struct {
 	t         *testing.T
 	ctx       context.Context // canceled by stop
@@ -47,20 +48,26 @@ func startSteadyClient(t *testing.T, env []string) *steadyClient {
 		c.check("close", library.Close())
 	})
 	t.Cleanup(c.stop)
-	run := func(name string, command ...string) *exec.Cmd {
-		cmd := exec.Command(testcluster.Binary(), append([]string{"run", name, "--"}, command...)...)
+	run := func(args ...string) *exec.Cmd {
+		cmd := exec.Command(testcluster.Binary(), append([]string{"run"}, args...)...)
 		cmd.Env = env
 		return cmd
 	}
 
-	c.holdUntilStop(run("web."+rand.Text(), "sh", "-c", "echo; exec cat"))
-	lock, err := library.Lock(ctx, "web."+rand.Text(), client.LockOptions{})
+	var ttl time.Duration
+	var flags []string
+	if !testenv.Timing() {
+		ttl = testenv.Timeout
+		flags = []string{"--ttl", ttl.String()}
+	}
+	c.holdUntilStop(run(append(flags, "web."+rand.Text(), "--", "sh", "-c", "echo; exec cat")...))
+	lock, err := library.Lock(ctx, "web."+rand.Text(), client.LockOptions{TTL: ttl})
 	if err != nil {
 		t.Fatal(err)
 	}
 	c.workers.Go(func() { c.check("held lock", c.keep(lock.Context(), lock.Release)) })
 	c.workers.Go(func() {
-		leadership, err := library.Campaign(ctx, "web.leader", "", client.HoldOptions{})
+		leadership, err := library.Campaign(ctx, "web.leader", "", client.HoldOptions{TTL: ttl})
 		if err == nil {
 			c.leading.Store(true)
 			c.check("leadership", c.keep(leadership.Context(), leadership.Release))
@@ -81,7 +88,7 @@ func startSteadyClient(t *testing.T, env []string) *steadyClient {
 		return err
 	})
 	c.repeat("run", func() error {
-		if out, err := run("web.nightly", "true").CombinedOutput(); err != nil {
+		if out, err := run("web.nightly", "--", "true").CombinedOutput(); err != nil {
 			return fmt.Errorf("%w: %s", err, out)
 		}
 		return nil
