@@ -119,7 +119,7 @@ func (cl *cluster) addProxy(ctx context.Context) error {
 	return cl.addReadyNode(ctx, "--role", "proxy")
 }
 
-// growTo adds nodes with the default role to three voters until there are n. Those from index firstProxy on are proxies.
+// growTo grows a cluster of three voters to n nodes with the default role. Those from index firstProxy on are proxies.
 func (cl *cluster) growTo(ctx context.Context, n int) error {
 	for i := len(cl.nodes); i < n; i++ {
 		if err := cl.addReadyNode(ctx); err != nil {
