@@ -43,6 +43,7 @@ func TestSecureRunningCluster_UnderLoad_FailsNoRequest(t *testing.T) {
 		p.restart(h, "settings with both ports")
 		p.mustRun(h, p.block("check TLS"))
 	}
+	awaitRenewals(t, p.clients)
 
 	p.deployClients(p.block("local client"), p.block("remote client"))
 
@@ -50,6 +51,7 @@ func TestSecureRunningCluster_UnderLoad_FailsNoRequest(t *testing.T) {
 		p.restart(h, "final settings")
 		p.mustRun(h, p.block("check keys"))
 	}
+	awaitRenewals(t, p.clients)
 	for _, h := range p.hosts {
 		h.node.Post("/v1/locks/web.nightly").Want(t, 401)
 		if out, _ := p.run(h, "curl -sS --cacert ca.pem https://10.0.0.1:5628/v1/cluster"); !strings.Contains(out, "unauthenticated") {
@@ -203,9 +205,13 @@ func (p *securingProcedure) restart(h securedHost, settings string) {
 func (p *securingProcedure) deployClients(local, remote string) {
 	previous := p.clients
 	p.clients = nil
+	script := p.block("script")
+	if !testenv.Timing() {
+		script = strings.Replace(script, "--retry 10 ", "--retry 60 ", 1) // a restart on a busy machine can take longer
+	}
 	for _, h := range p.hosts {
 		c := p.startClient(h, local)
-		c.repeat("curl", func() error { _, err := p.run(h, p.block("script")); return err })
+		c.repeat("curl", func() error { _, err := p.run(h, script); return err })
 	}
 	p.startClient(p.hosts[0], remote)
 	for _, c := range previous {

@@ -4,6 +4,7 @@ package e2e_test
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -24,9 +25,8 @@ import (
 // steadyInterval is the shortest time between two repetitions of a steadyClient's operation.
 const steadyInterval = 100 * time.Millisecond
 
-// steadyClient locks, reads and leads through the Go client and `sidelock run`, with their default timeouts. Any error or
-// lost grant fails the test. Its long-lived grants have the default TTL only with -timing, because a node on a busy
-// machine can take longer to restart than that TTL allows.
+// steadyClient locks, reads and leads through the Go client and `sidelock run`. Any error or lost grant fails the test.
+// It has the default TTL and retry timeout only with -timing, because a restart on a busy machine can outlast them.
 type steadyClient struct {
 	t         *testing.T
 	ctx       context.Context // canceled by stop
@@ -34,14 +34,25 @@ type steadyClient struct {
 	workers   sync.WaitGroup
 	completed map[string]*atomic.Int64 // by operation
 	leading   atomic.Bool
+	library   *client.Client
+	held      []string // the names of its long-lived locks
 }
 
 // startSteadyClient returns when the client holds its long-lived locks. env has the client variables.
 func startSteadyClient(t *testing.T, env []string) *steadyClient {
 	env = slices.DeleteFunc(env, func(entry string) bool { return entry == "" })
-	library := newClientFromEnv(t, env)
+	var ttl time.Duration
+	var flags []string
+	var options []client.Option
+	if !testenv.Timing() {
+		ttl = testenv.Timeout
+		flags = []string{"--ttl", ttl.String()}
+		options = []client.Option{client.WithRetryTimeout(testenv.Timeout)}
+	}
+	library := newClientFromEnv(t, env, options...)
 	ctx, cancel := context.WithCancel(context.Background())
-	c := &steadyClient{t: t, ctx: ctx, completed: map[string]*atomic.Int64{}}
+	c := &steadyClient{t: t, ctx: ctx, completed: map[string]*atomic.Int64{}, library: library,
+		held: []string{"web." + rand.Text(), "web." + rand.Text()}}
 	c.stop = sync.OnceFunc(func() {
 		cancel()
 		c.workers.Wait()
@@ -54,14 +65,8 @@ func startSteadyClient(t *testing.T, env []string) *steadyClient {
 		return cmd
 	}
 
-	var ttl time.Duration
-	var flags []string
-	if !testenv.Timing() {
-		ttl = testenv.Timeout
-		flags = []string{"--ttl", ttl.String()}
-	}
-	c.holdUntilStop(run(append(flags, "web."+rand.Text(), "--", "sh", "-c", "echo; exec cat")...))
-	lock, err := library.Lock(ctx, "web."+rand.Text(), client.LockOptions{TTL: ttl})
+	c.holdUntilStop(run(append(flags, c.held[0], "--", "sh", "-c", "echo; exec cat")...))
+	lock, err := library.Lock(ctx, c.held[1], client.LockOptions{TTL: ttl})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -97,9 +102,8 @@ func startSteadyClient(t *testing.T, env []string) *steadyClient {
 }
 
 // newClientFromEnv returns the client that a process with this environment would get.
-func newClientFromEnv(t *testing.T, env []string) *client.Client {
+func newClientFromEnv(t *testing.T, env []string, options ...client.Option) *client.Client {
 	var server string
-	var options []client.Option
 	for _, entry := range env {
 		switch name, value, _ := strings.Cut(entry, "="); name {
 		case "SIDELOCK_SERVER":
@@ -195,5 +199,27 @@ func awaitSteadyClients(t *testing.T, clients []*steadyClient) {
 			return fmt.Errorf("%d clients have become the leader", leaders)
 		}
 		return nil
+	})
+}
+
+// awaitRenewals waits until each long-lived lock of the clients is renewed once more, which shows that a node holds it.
+func awaitRenewals(t *testing.T, clients []*steadyClient) {
+	t.Helper()
+	first := map[string]time.Duration{} // by lock: its age at which it would expire, when first read
+	testcluster.Eventually(t, testenv.Timeout, "the locks to be renewed", func() (pending error) {
+		for _, c := range clients {
+			for _, name := range c.held {
+				holders, err := c.library.GetHolders(t.Context(), name)
+				if err != nil || len(holders) != 1 {
+					t.Fatalf("%s has the holders %v, %v; want one", name, holders, err)
+				}
+				end := holders[0].HeldFor + holders[0].ExpiresIn
+				first[name] = cmp.Or(first[name], end)
+				if end < first[name]+time.Second { // both terms are rounded
+					pending = fmt.Errorf("%s still expires at the age of %v", name, end)
+				}
+			}
+		}
+		return pending
 	})
 }
