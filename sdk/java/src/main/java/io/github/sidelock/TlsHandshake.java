@@ -38,11 +38,12 @@ final class TlsHandshake {
         tls.setSSLParameters(parameters);
         tls.startHandshake();
         var session = tls.getSession();
-        if (hasUnderscore && !isIssuedFor(host, (X509Certificate) session.getPeerCertificates()[0])) {
+        var chain = peerChain(session);
+        if (hasUnderscore && !isIssuedFor(host, chain[0])) {
             session.invalidate();
             throw new SSLPeerUnverifiedException("the sidecar's certificate is not valid for " + host);
         }
-        checkValidityPeriod(session, snapshot.trusted());
+        checkValidityPeriod(session, chain, snapshot.trusted());
         config.wasTrusted = true;
         return tls;
     }
@@ -57,6 +58,16 @@ final class TlsHandshake {
             rejected |= cause instanceof CertificateException;
         }
         return rejected;
+    }
+
+    /** If the server cancels a handshake, the JDK reports no error, and leaves the session without certificates. */
+    private static X509Certificate[] peerChain(SSLSession session) throws SSLException {
+        try {
+            var presented = session.getPeerCertificates();
+            return Arrays.copyOf(presented, presented.length, X509Certificate[].class);
+        } catch (SSLPeerUnverifiedException e) {
+            throw new SSLException("the server has ended the TLS handshake without a certificate", e);
+        }
     }
 
     private static boolean isIssuedFor(String host, X509Certificate certificate) throws SSLException {
@@ -77,9 +88,8 @@ final class TlsHandshake {
     }
 
     /** Covers a resumed session and the trusted certificates themselves, for which the handshake checks no dates. */
-    private static void checkValidityPeriod(SSLSession session, TrustedCertificates trusted) throws IOException {
-        var presented = session.getPeerCertificates();
-        var chain = Arrays.copyOf(presented, presented.length, X509Certificate[].class);
+    private static void checkValidityPeriod(SSLSession session, X509Certificate[] chain, TrustedCertificates trusted)
+            throws IOException {
         try {
             chain[0].checkValidity();
             trusted.checkValidityPeriod(chain);
