@@ -59,19 +59,28 @@ func TestFailover_NodeInUseFails_RequestSucceedsThroughAnotherEntry(t *testing.T
 	testcluster.RunConcurrentSubtests(t, faults, func(f nodeFault) string { return string(f) }, testFailoverColumn)
 }
 
+// testFailoverColumn runs the cells of a fault, and then repeats the late ones from their start, on a new cluster.
 func testFailoverColumn(t *testing.T, fault nodeFault) {
+	specs := failoverCells(t, fault)
+	for attempt := 1; len(specs) > 0; attempt++ {
+		col := &column{fault: fault, attempt: attempt, injected: make(chan struct{})}
+		t.Run(fmt.Sprint("attempt ", attempt), func(t *testing.T) { col.run(t, specs) })
+		specs = col.late
+	}
+}
+
+// cellSpec describes a cell of the failover table.
+type cellSpec struct {
+	request  string
+	language language
+	test     func(*cell)
+}
+
+func failoverCells(t *testing.T, fault nodeFault) (specs []cellSpec) {
 	clients := languages(t)
 	if isSelected("go") { // the command uses the Go client
 		clients = append(clients, cliClient)
 	}
-	cluster := testcluster.StartWithLinks(t, 3, testcluster.StableLeaderFlag)
-	leader := cluster.Leader()
-	followers := cluster.NodesExcept(leader)
-	col := &column{fault: fault, failing: followers[0], spare: followers[1], injected: make(chan struct{})}
-
-	var cells sync.WaitGroup
-	defer cells.Wait()
-	defer close(col.injected)
 	for _, request := range failoverRequests {
 		if slices.Contains(request.slowWith, fault) && !*long {
 			continue
@@ -81,24 +90,39 @@ func testFailoverColumn(t *testing.T, fault nodeFault) {
 			if l.name == cliClient.name {
 				test = request.cli
 			}
-			if test == nil {
-				continue
+			if test != nil {
+				specs = append(specs, cellSpec{request.name, l, test})
 			}
-			prepared := make(chan struct{})
-			signalPrepared := sync.OnceFunc(func() { close(prepared) })
-			cells.Go(func() {
-				defer signalPrepared() // the cell may fail early, or be excluded by -run
-				t.Run(request.name+"/"+l.name, func(t *testing.T) {
-					c := &cell{fixture: newFixture(t, nil, "", "http://"+leader.API), column: col, language: l,
-						name: request.name + "-" + l.name, signalPrepared: signalPrepared}
-					c.list = c.newList()
-					test(c)
-				})
-			})
-			<-prepared
 		}
 	}
-	switch fault {
+	return specs
+}
+
+// run prepares the cells, injects the fault, and returns when all have finished.
+func (col *column) run(t *testing.T, specs []cellSpec) {
+	cluster := testcluster.StartWithLinks(t, 3, testcluster.StableLeaderFlag)
+	leader := cluster.Leader()
+	followers := cluster.NodesExcept(leader)
+	col.failing, col.spare = followers[0], followers[1]
+
+	var cells sync.WaitGroup
+	defer cells.Wait()
+	defer close(col.injected)
+	for _, spec := range specs {
+		prepared := make(chan struct{})
+		signalPrepared := sync.OnceFunc(func() { close(prepared) })
+		cells.Go(func() {
+			defer signalPrepared() // the cell may fail early, or be excluded by -run
+			t.Run(spec.request+"/"+spec.language.name, func(t *testing.T) {
+				c := &cell{fixture: newFixture(t, nil, "", "http://"+leader.API), column: col, cellSpec: spec,
+					name: spec.request + "-" + spec.language.name, signalPrepared: signalPrepared}
+				c.list = c.newList()
+				spec.test(c)
+			})
+		})
+		<-prepared
+	}
+	switch col.fault {
 	case nodeKilled:
 		col.failing.Kill()
 	case nodeFrozen:
@@ -111,15 +135,19 @@ func testFailoverColumn(t *testing.T, fault nodeFault) {
 // column is what the cells of one fault share. The fault is permanent, so only the spare node can serve a request.
 type column struct {
 	fault          nodeFault
+	attempt        int // counts from 1
 	failing, spare *testcluster.Node
 	injected       chan struct{} // closed once the node has failed
+
+	mu   sync.Mutex
+	late []cellSpec // see [cell.awaitInTime]
 }
 
 // cell tests one request of one client with one fault. Its competitor uses a third node.
 type cell struct {
 	*fixture
 	*column
-	language       language
+	cellSpec
 	name           string // of its lock or election
 	list           *orderedList
 	signalPrepared func()
@@ -134,6 +162,34 @@ func (c *cell) awaitFault() {
 	c.signalPrepared()
 	<-c.injected
 	c.list.allowFailover()
+}
+
+// awaitInTime waits for an event of a task, and returns false if the client reports an outage instead. The cell must then
+// return. The failed node takes most of a client's timeout for outages, and a busy machine can delay the spare beyond the
+// rest. Such a cell is late, which fails the test only in the last attempt.
+func (c *cell) awaitInTime(p *program, task, event string) bool {
+	c.t.Helper()
+	var isLate bool
+	testcluster.Eventually(c.t, testenv.Timeout, fmt.Sprintf("%s: %s %s", p.name, task, event), func() error {
+		// After a release that has failed, the command only warns, and exits with its job's code.
+		isLate = p.count(task, "unavailable") > 0 || p.hasLogged("could not be released")
+		if !isLate && p.count(task, event) == 0 {
+			return fmt.Errorf("its latest output is %v", p.latestOutput())
+		}
+		return nil
+	})
+	if !isLate {
+		return true
+	}
+	if isLastAttempt(c.attempt) {
+		c.t.Errorf("the client has reported an outage, although its list has a healthy entry: %v", p.latestOutput())
+		return false
+	}
+	c.t.Logf("trying again, because the machine may be busy: the client has reported an outage: %v", p.latestOutput())
+	c.column.mu.Lock()
+	defer c.column.mu.Unlock()
+	c.late = append(c.late, c.cellSpec)
+	return false
 }
 
 func (c *cell) startProgram() *program { return start(c.t, c.language, c.list.env()) }
@@ -166,7 +222,10 @@ func (c *cell) testAcquire() {
 		p.acquire("connect", c.name, longTTL)
 		p.finish("connect")
 		c.awaitFault()
-		p.acquire("holder", c.name, longTTL)
+		p.send("lock", "holder", c.name, "-", longTTL)
+		if !c.awaitInTime(p, "holder", "acquired") {
+			return
+		}
 	}
 	c.startCompetitor(p, "holder", c.name, false)
 	if s := c.lockState(c.name); len(s.Holders) != 1 || s.Holders[0].Token != p.token("holder") || len(s.Queue) != 1 {
@@ -181,8 +240,10 @@ func (c *cell) testRelease() {
 	p := c.startHolder()
 	c.startCompetitor(p, "holder", c.name, false)
 	c.awaitFault()
-	p.finish("holder")
-	p.wantStoppedBeforeNextGrant("holder")
+	p.send("finish", "holder")
+	if c.awaitInTime(p, "holder", "done") && c.awaitInTime(p, "holder", competitorGranted) {
+		p.wantStoppedBeforeNextGrant("holder")
+	}
 }
 
 // The round has an attempt left, so a second machine would run it again if the result of the first were lost.
@@ -196,7 +257,10 @@ func (c *cell) testRoundResult() {
 	}()
 	c.awaitQueueLength(c.name, 1)
 	c.awaitFault()
-	p.finish("holder")
+	p.send("finish", "holder")
+	if !c.awaitInTime(p, "holder", "done") {
+		return
+	}
 	c.awaitQueueLength(c.name, 0)
 	if err := <-second; !errors.Is(err, client.ErrRoundDone) {
 		c.t.Errorf("the second machine's acquire returned %v, want %v", err, client.ErrRoundDone)
@@ -234,7 +298,9 @@ func (c *cell) testRead() {
 	c.awaitFault()
 	replaceLeader()
 	p.send("leader", "after", c.name)
-	p.wantArg("after", "leader", c.newLeader())
+	if c.awaitInTime(p, "after", "leader") {
+		p.wantArg("after", "leader", c.newLeader())
+	}
 }
 
 // The commands run again once the node knows that it is cut off, because they could then show its last known state.

@@ -305,11 +305,16 @@ func (p *program) await(task, event string) (found outputLine) {
 		if found, ok = p.find(task, event); ok {
 			return nil
 		}
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		return fmt.Errorf("its latest output is %v", p.lines[max(0, len(p.lines)-20):])
+		return fmt.Errorf("its latest output is %v", p.latestOutput())
 	})
 	return found
+}
+
+// latestOutput returns the last lines that the program has printed, for a message.
+func (p *program) latestOutput() []outputLine {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.lines[max(0, len(p.lines)-20):]
 }
 
 // count returns how often a task has reported the given event. An empty task matches all tasks.
