@@ -10,6 +10,7 @@ import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.regex.Pattern;
+import javax.net.ssl.SSLSocket;
 
 /** A TCP proxy in front of the sidecar that records requests and can drop or delay them. */
 final class Relay implements AutoCloseable {
@@ -31,11 +32,8 @@ final class Relay implements AutoCloseable {
             try {
                 while (true) {
                     var client = listener.accept();
-                    var target = sidecar.resolve(true).get(0);
-                    var upstream = new Socket(target.ip(), Address.portOf(target.url()));
                     clients.add(client);
-                    Notifier.newDaemon("relay", () -> copy(client, upstream, true)).start();
-                    Notifier.newDaemon("relay", () -> copy(upstream, client, false)).start();
+                    Notifier.newDaemon("relay", () -> forward(client, sidecar)).start();
                 }
             } catch (IOException e) {
                 // The relay is closed.
@@ -70,6 +68,20 @@ final class Relay implements AutoCloseable {
         var line = Json.encode(event) + "\n";
         var chunk = Integer.toHexString(line.length()) + "\r\n" + line + "\r\n";
         clients.get(0).getOutputStream().write(chunk.getBytes(StandardCharsets.US_ASCII));
+    }
+
+    private void forward(Socket client, Endpoint sidecar) {
+        try (client) {
+            if (client instanceof SSLSocket tls) {
+                tls.startHandshake(); // before the dial, because the sidecar closes a connection that stays silent
+            }
+            var target = sidecar.resolve(true).get(0);
+            var upstream = new Socket(target.ip(), Address.portOf(target.url()));
+            Notifier.newDaemon("relay", () -> copy(upstream, client, false)).start();
+            copy(client, upstream, true);
+        } catch (IOException e) {
+            // The client sees its connection close.
+        }
     }
 
     private void copy(Socket from, Socket to, boolean isRequest) {
