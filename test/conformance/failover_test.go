@@ -164,30 +164,16 @@ func (c *cell) awaitFault() {
 	c.list.allowFailover()
 }
 
-// awaitInTime waits for an event of a task, and returns false if the client reports an outage instead. The cell must then
-// return. The failed node takes most of a client's timeout for outages, and a busy machine can delay the spare beyond the
-// rest. Such a cell is late, which fails the test only in the last attempt.
+// awaitInTime is like [program.awaitUnlessOutage], and has the cell repeated after an outage. The failed node can take
+// most of a client's timeout for outages, and a busy machine can delay the spare beyond the rest. Such a cell is late,
+// which fails the test only in the last attempt.
 func (c *cell) awaitInTime(p *program, task, event string) bool {
 	c.t.Helper()
-	var isLate bool
-	testcluster.Eventually(c.t, testenv.Timeout, fmt.Sprintf("%s: %s %s", p.name, task, event), func() error {
-		// After a release that has failed, the command only warns, and exits with its job's code.
-		isLate = p.count(task, "unavailable") > 0 || p.hasLogged("could not be released")
-		if !isLate && p.count(task, event) == 0 {
-			return fmt.Errorf("its latest output is %v", p.latestOutput())
-		}
-		return nil
-	})
-	if !isLate {
+	if p.awaitUnlessOutage(c.attempt, task, event) {
 		return true
 	}
-	if isLastAttempt(c.attempt) {
-		c.t.Errorf("the client has reported an outage, although its list has a healthy entry: %v", p.latestOutput())
-		return false
-	}
-	c.t.Logf("trying again, because the machine may be busy: the client has reported an outage: %v", p.latestOutput())
-	c.column.mu.Lock()
-	defer c.column.mu.Unlock()
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	c.late = append(c.late, c.cellSpec)
 	return false
 }
@@ -241,7 +227,9 @@ func (c *cell) testRelease() {
 	c.startCompetitor(p, "holder", c.name, false)
 	c.awaitFault()
 	p.send("finish", "holder")
-	if c.awaitInTime(p, "holder", "done") && c.awaitInTime(p, "holder", competitorGranted) {
+	p.await("holder", "stopped")
+	inTime := c.awaitInTime(p, "holder", "done") && c.awaitInTime(p, "holder", competitorGranted)
+	if inTime || p.count("holder", competitorGranted) > 0 { // being late does not excuse an overlap
 		p.wantStoppedBeforeNextGrant("holder")
 	}
 }
@@ -258,9 +246,7 @@ func (c *cell) testRoundResult() {
 	c.awaitQueueLength(c.name, 1)
 	c.awaitFault()
 	p.send("finish", "holder")
-	if !c.awaitInTime(p, "holder", "done") {
-		return
-	}
+	c.awaitInTime(p, "holder", "done") // a late client keeps sending the result, so the checks still apply
 	c.awaitQueueLength(c.name, 0)
 	if err := <-second; !errors.Is(err, client.ErrRoundDone) {
 		c.t.Errorf("the second machine's acquire returned %v, want %v", err, client.ErrRoundDone)
@@ -347,9 +333,6 @@ func (c *cell) wantNewLeaderInOutput(command string) {
 		c.t.Logf("trying sidelock %s again, because the machine may be busy (error: %v):\n%s", command, err, out)
 	}
 }
-
-// isLastAttempt reports whether a scenario that has missed a deadline fails the test. Attempts count from 1.
-func isLastAttempt(attempt int) bool { return attempt == 3 || testenv.Timing() }
 
 // watchTimeout includes the time for which a long poll or a stream may be silent.
 const watchTimeout = testenv.Timeout + 40*time.Second

@@ -84,19 +84,24 @@ func TestClient_FirstHandshakeIsCanceled_Retries(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	startServer := func(t *testing.T) string {
+		server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			writeProblem(w, http.StatusForbidden, "forbidden")
+		}))
+		server.Listener = &cancelingListener{Listener: server.Listener}
+		server.TLS = &tls.Config{Certificates: []tls.Certificate{cert}}
+		server.StartTLS()
+		t.Cleanup(server.Close)
+		return server.URL
+	}
 	for _, l := range languages(t) {
 		for command, words := range map[string][]any{"leader": {"a", "any"}, "lock": {"a", "any", "-", ttl}} {
 			t.Run(l.name+"/"+command, func(t *testing.T) {
-				server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-					writeProblem(w, http.StatusForbidden, "forbidden")
-				}))
-				server.Listener = &cancelingListener{Listener: server.Listener}
-				server.TLS = &tls.Config{Certificates: []tls.Certificate{cert}}
-				server.StartTLS()
-				t.Cleanup(server.Close)
-				p := start(t, l, []string{caEnv, "SIDELOCK_SERVER=" + server.URL})
-				p.send(command, words...)
-				p.await("a", "forbidden")
+				for attempt, done := 1, false; !done; attempt++ {
+					p := start(t, l, []string{caEnv, "SIDELOCK_SERVER=" + startServer(t)})
+					p.send(command, words...)
+					done = p.awaitUnlessOutage(attempt, "a", "forbidden")
+				}
 			})
 		}
 	}

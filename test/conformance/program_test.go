@@ -310,6 +310,30 @@ func (p *program) await(task, event string) (found outputLine) {
 	return found
 }
 
+// isLastAttempt reports whether a scenario that has missed a deadline fails the test. Attempts count from 1.
+func isLastAttempt(attempt int) bool { return attempt == 3 || testenv.Timing() }
+
+// awaitUnlessOutage waits for the given event of a task. If the client reports an outage instead, as it may on a busy
+// machine, it returns false, and the caller must repeat its scenario. In the last attempt, it ends the test as failed.
+func (p *program) awaitUnlessOutage(attempt int, task, event string) bool {
+	p.t.Helper()
+	var outage bool
+	testcluster.Eventually(p.t, testenv.Timeout, fmt.Sprintf("%s: %s %s", p.name, task, event), func() error {
+		// After a release that has failed, `sidelock run` only warns, and exits with its job's code.
+		outage = p.count(task, "unavailable") > 0 || p.hasLogged("could not be released")
+		if !outage && p.count(task, event) == 0 {
+			return fmt.Errorf("its latest output is %v", p.latestOutput())
+		}
+		return nil
+	})
+	if outage && isLastAttempt(attempt) {
+		p.t.Fatalf("%s has reported an outage in attempt %d: %v", p.name, attempt, p.latestOutput())
+	} else if outage {
+		p.t.Logf("trying again, because the machine may be busy: %s has reported an outage: %v", p.name, p.latestOutput())
+	}
+	return !outage
+}
+
 // latestOutput returns the last lines that the program has printed, for a message.
 func (p *program) latestOutput() []outputLine {
 	p.mu.Lock()
