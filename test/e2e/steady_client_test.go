@@ -4,7 +4,6 @@ package e2e_test
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -26,7 +25,8 @@ import (
 const steadyInterval = 100 * time.Millisecond
 
 // steadyClient locks, reads and leads through the Go client and `sidelock run`. Any error or lost grant fails the test.
-// It has the default TTL and retry timeout only with -timing, because a restart on a busy machine can outlast them.
+// Its long-lived grants have the default TTL, and its library the default retry timeout, only with -timing, because a
+// restart on a busy machine can outlast them.
 type steadyClient struct {
 	t         *testing.T
 	ctx       context.Context // canceled by stop
@@ -205,7 +205,8 @@ func awaitSteadyClients(t *testing.T, clients []*steadyClient) {
 // awaitRenewals waits until each long-lived lock of the clients is renewed once more, which shows that a node holds it.
 func awaitRenewals(t *testing.T, clients []*steadyClient) {
 	t.Helper()
-	first := map[string]time.Duration{} // by lock: its age at which it would expire, when first read
+	previous := map[string]time.Duration{} // by lock: the time until its expiry, which rises with a renewal
+	renewed := map[string]bool{}
 	testcluster.Eventually(t, testenv.Timeout, "the locks to be renewed", func() (pending error) {
 		for _, c := range clients {
 			for _, name := range c.held {
@@ -213,10 +214,13 @@ func awaitRenewals(t *testing.T, clients []*steadyClient) {
 				if err != nil || len(holders) != 1 {
 					t.Fatalf("%s has the holders %v, %v; want one", name, holders, err)
 				}
-				end := holders[0].HeldFor + holders[0].ExpiresIn
-				first[name] = cmp.Or(first[name], end)
-				if end < first[name]+time.Second { // both terms are rounded
-					pending = fmt.Errorf("%s still expires at the age of %v", name, end)
+				left := holders[0].ExpiresIn
+				if before, ok := previous[name]; ok && left > before {
+					renewed[name] = true
+				}
+				previous[name] = left
+				if !renewed[name] {
+					pending = fmt.Errorf("%s expires in %v", name, left)
 				}
 			}
 		}
