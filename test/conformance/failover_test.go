@@ -245,8 +245,7 @@ func (c *cell) testRoundResult() {
 	}()
 	c.awaitQueueLength(c.name, 1)
 	c.awaitFault()
-	p.send("finish", "holder")
-	c.awaitInTime(p, "holder", "done") // a late client keeps sending the result, so the checks still apply
+	p.finish("holder")
 	c.awaitQueueLength(c.name, 0)
 	if err := <-second; !errors.Is(err, client.ErrRoundDone) {
 		c.t.Errorf("the second machine's acquire returned %v, want %v", err, client.ErrRoundDone)
