@@ -215,7 +215,7 @@ func awaitRenewals(t *testing.T, clients []*steadyClient) {
 					t.Fatalf("%s has the holders %v, %v; want one", name, holders, err)
 				}
 				left := holders[0].ExpiresIn
-				if before, ok := previous[name]; ok && left > before {
+				if before, ok := previous[name]; ok && left > before+time.Second { // a new Raft leader's clock can lag
 					renewed[name] = true
 				}
 				previous[name] = left
