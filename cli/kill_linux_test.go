@@ -58,12 +58,12 @@ func TestRun_ProgramKilled_KillsDaemonWithoutShell(t *testing.T) {
 }
 
 // Nothing would stop the work after a second kill.
-func TestRun_StandbyKilled_KillsDaemonBeforeRelease(t *testing.T) {
+func TestRun_ShimKilled_KillsDaemonBeforeRelease(t *testing.T) {
 	t.Parallel()
-	s, p, h := runNightly(t, shellArgs(`echo standby $PPID; `+daemonScript+`; exec sleep 1000`)...)
+	s, p, h := runNightly(t, shellArgs(`echo shim $PPID; `+daemonScript+`; exec sleep 1000`)...)
 	p.out.await(t, "ready")
-	standby, _ := strconv.Atoi(p.out.await(t, `standby (\d+)\n`)[1])
-	if err := syscall.Kill(standby, syscall.SIGKILL); err != nil {
+	shim, _ := strconv.Atoi(p.out.await(t, `shim (\d+)\n`)[1])
+	if err := syscall.Kill(shim, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
 	release := s.nextRelease(t)
@@ -76,22 +76,22 @@ func TestRun_StandbyKilled_KillsDaemonBeforeRelease(t *testing.T) {
 }
 
 // Some versions of pidof select both, because they have the same executable. The program is stopped so that it cannot act.
-func TestRun_ProgramAndStandbyKilled_KernelKillsGroup(t *testing.T) {
+func TestRun_ProgramAndShimKilled_KernelKillsGroup(t *testing.T) {
 	t.Parallel()
-	_, p, _ := runNightly(t, shellArgs(`trap 'sleep 1000 & echo standby $PPID' USR1; echo ready; while :; do sleep 0.05; done`)...)
+	_, p, _ := runNightly(t, shellArgs(`trap 'sleep 1000 & echo shim $PPID' USR1; echo ready; while :; do sleep 0.05; done`)...)
 	p.out.await(t, "ready")
-	p.signal(syscall.SIGUSR1) // is forwarded only after the standby has finished starting the command
-	standby, _ := strconv.Atoi(p.out.await(t, `standby (\d+)\n`)[1])
+	p.signal(syscall.SIGUSR1) // is forwarded only after the shim has finished starting the command
+	shim, _ := strconv.Atoi(p.out.await(t, `shim (\d+)\n`)[1])
 	p.signal(syscall.SIGSTOP)
 	awaitState(t, p.programPID(), "T")
-	if err := syscall.Kill(standby, syscall.SIGKILL); err != nil {
+	if err := syscall.Kill(shim, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
 	p.awaitCommandDead()
 }
 
 // A service manager signals every process of a service, and a user may stop any of them.
-func TestRun_StandbySignaled_StillReportsExit(t *testing.T) {
+func TestRun_ShimSignaled_StillReportsExit(t *testing.T) {
 	t.Parallel()
 	s, p, h := runNightly(t, shellArgs(`for s in HUP INT QUIT TERM ABRT USR1 USR2 PIPE TSTP STOP; do kill -$s $PPID; done; exit 3`)...)
 	expectRelease(t, s, h, p)

@@ -32,7 +32,7 @@ func TestMain(m *testing.M) {
 	}
 	if os.Getenv(asProgramVar) != "" {
 		os.Unsetenv(asProgramVar)
-		os.Setenv("PROGRAM_PID", strconv.Itoa(os.Getpid())) // for its command, whose parent is the standby
+		os.Setenv("PROGRAM_PID", strconv.Itoa(os.Getpid())) // for its command, whose parent is the shim
 		os.Exit(runAsProgram(App{}))
 	}
 	// The jobs in these tests are shell scripts that use sh, sleep and timeout.

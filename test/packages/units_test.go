@@ -11,7 +11,7 @@ import (
 )
 
 // jobScript replaces the programs of the documented units. It starts a descendant in its own session, and records the
-// PIDs of both and of the standby. It then feeds the watchdog, if there is one, until the file /job/hang exists.
+// PIDs of both and of the shim. It then feeds the watchdog, if there is one, until the file /job/hang exists.
 const jobScript = `#!/bin/sh
 setsid sleep 1000 &
 echo $$ $! $PPID >/job/started

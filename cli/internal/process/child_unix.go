@@ -15,10 +15,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// standbyExitTimeout bounds the wait for a dismissed standby, which a debugger may have stopped.
-const standbyExitTimeout = time.Second
+// shimExitTimeout bounds the wait for a dismissed shim, which a debugger may have stopped.
+const shimExitTimeout = time.Second
 
-// Child is a running command, which leads its own process group and is the child of a standby. Its methods must be called
+// Child is a running command, which leads its own process group and is the child of a shim. Its methods must be called
 // from only one goroutine.
 type Child struct {
 	Tree
@@ -26,7 +26,7 @@ type Child struct {
 	Exited  chan ExitStatus
 	Stopped chan syscall.Signal // signaled each time job control stops the command
 
-	command *os.Process // nil if the standby died while it started the command
+	command *os.Process // nil if the shim died while it started the command
 	// currentStop is 0 while the command runs. While the command is stopped, currentStop is the number of stops so far,
 	// which distinguishes one stop from the next.
 	currentStop atomic.Uint64
@@ -35,7 +35,7 @@ type Child struct {
 	requests      *gob.Encoder
 	killRequested bool
 	dismissed     atomic.Bool
-	standbyExited chan struct{}
+	shimExited    chan struct{}
 }
 
 // KillGroup kills the process group led by leader.
@@ -45,28 +45,28 @@ func KillGroup(leader *os.Process) error { return syscall.Kill(-leader.Pid, sysc
 // terminated along with the command's processes by an enclosing supervisor.
 func NewSessionAttr() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setsid: true} }
 
-// startProcess starts a standby, and has it start c.
+// startProcess starts a shim, and has it start c.
 func startProcess(c Command, env []string, stdio Stdio, cleanup Cleanup) (*Child, error) {
-	adoptOrphans() // in case the standby dies
-	standby, socket, err := startStandby(env, stdio)
+	adoptOrphans() // in case the shim dies
+	shim, socket, err := startShim(env, stdio)
 	if err != nil {
 		return nil, selfExecError(err)
 	}
 	ch := &Child{
-		Tree:          Tree{PGID: noGroup, SendSignal: syscall.Kill, root: standby.Pid},
-		Exited:        make(chan ExitStatus, 1),
-		Stopped:       make(chan syscall.Signal, 1),
-		requests:      gob.NewEncoder(socket),
-		standbyExited: make(chan struct{}),
+		Tree:       Tree{PGID: noGroup, SendSignal: syscall.Kill, root: shim.Pid},
+		Exited:     make(chan ExitStatus, 1),
+		Stopped:    make(chan syscall.Signal, 1),
+		requests:   gob.NewEncoder(socket),
+		shimExited: make(chan struct{}),
 	}
 	orphans := Tree{SendSignal: syscall.Kill, root: os.Getpid()}
-	orphans.since, _ = readProcess(standby.Pid) // without /proc, no orphan is found anyway
-	go ch.waitForStandby(standby)
-	_ = ch.requests.Encode(standbyOrder{c, cleanup}) // if this fails, so does the next step
+	orphans.since, _ = readProcess(shim.Pid) // without /proc, no orphan is found anyway
+	go ch.waitForShim(shim)
+	_ = ch.requests.Encode(shimOrder{c, cleanup}) // if this fails, so does the next step
 	reports := gob.NewDecoder(socket)
 	if err := ch.awaitStart(c, reports); err != nil {
 		socket.Close()
-		ch.awaitStandbyExit()
+		ch.awaitShimExit()
 		return nil, err
 	}
 	orphans.PGID = ch.PGID
@@ -82,8 +82,8 @@ func selfExecError(err error) error {
 	return fmt.Errorf("sidelock failed to execute itself: %s; check that its file is in place and executable", err.Error())
 }
 
-// startStandby returns the new process and the socket that leads to it.
-func startStandby(env []string, stdio Stdio) (*os.Process, *os.File, error) {
+// startShim returns the new process and the socket that leads to it.
+func startShim(env []string, stdio Stdio) (*os.Process, *os.File, error) {
 	self, err := executable()
 	if err != nil {
 		return nil, nil, err
@@ -93,29 +93,29 @@ func startStandby(env []string, stdio Stdio) (*os.Process, *os.File, error) {
 		return nil, nil, err
 	}
 	defer unix.Close(fds[1])
-	// The standby inherits the other end. ExtraFiles would overwrite descriptor 3, which the command may need.
+	// The shim inherits the other end. ExtraFiles would overwrite descriptor 3, which the command may need.
 	syscall.CloseOnExec(fds[0])
-	cmd := newCmd(Command{self, []string{standbyName, strconv.Itoa(fds[1])}}, env, stdio)
-	cmd.SysProcAttr = standbyAttr()
+	cmd := newCmd(Command{self, []string{shimName, strconv.Itoa(fds[1])}}, env, stdio)
+	cmd.SysProcAttr = shimAttr()
 	if err := cmd.Start(); err != nil {
 		_ = unix.Close(fds[0])
 		return nil, nil, err
 	}
-	return cmd.Process, os.NewFile(uintptr(fds[0]), "standby"), nil
+	return cmd.Process, os.NewFile(uintptr(fds[0]), "shim"), nil
 }
 
-// waitForStandby reaps the standby, and resumes it whenever someone stops it.
-func (ch *Child) waitForStandby(standby *os.Process) {
-	defer close(ch.standbyExited)
-	defer func() { _ = standby.Release() }()
+// waitForShim reaps the shim, and resumes it whenever someone stops it.
+func (ch *Child) waitForShim(shim *os.Process) {
+	defer close(ch.shimExited)
+	defer func() { _ = shim.Release() }()
 	for {
 		var status syscall.WaitStatus
-		pid, err := syscall.Wait4(waitPIDArgument(standby.Pid), &status, syscall.WUNTRACED, nil)
+		pid, err := syscall.Wait4(waitPIDArgument(shim.Pid), &status, syscall.WUNTRACED, nil)
 		switch {
 		case errors.Is(err, syscall.EINTR):
 		case err != nil:
 			return
-		case pid != standby.Pid: // the hook, or an adopted orphan
+		case pid != shim.Pid: // the hook, or an adopted orphan
 		case isStopped(status):
 			_ = syscall.Kill(pid, syscall.SIGCONT)
 		default:
@@ -130,7 +130,7 @@ func (ch *Child) awaitStart(c Command, reports *gob.Decoder) error {
 	if reports.Decode(&ready) != nil {
 		return selfExecError(errors.New("the new process exited early"))
 	}
-	_ = reports.Decode(&start) // if the standby has died, follow notices it too
+	_ = reports.Decode(&start) // if the shim has died, follow notices it too
 	switch start.Kind {
 	case reportStartFailed:
 		return &os.PathError{Op: "fork/exec", Path: c.Path, Err: start.Errno}
@@ -141,7 +141,7 @@ func (ch *Child) awaitStart(c Command, reports *gob.Decoder) error {
 	return nil
 }
 
-// follow passes the standby's reports on. If the standby dies, this process adopts its descendants, and kills them,
+// follow passes the shim's reports on. If the shim dies, this process adopts its descendants, and kills them,
 // because nothing would stop them after its own death.
 func (ch *Child) follow(reports *gob.Decoder, orphans Tree) {
 	exited := false
@@ -165,7 +165,7 @@ func (ch *Child) follow(reports *gob.Decoder, orphans Tree) {
 			ch.Exited <- r.Status
 		}
 	}
-	<-ch.standbyExited
+	<-ch.shimExited
 	if ch.dismissed.Load() || remains(ch.remains.Load()) == remainsNothing {
 		return
 	}
@@ -218,13 +218,13 @@ func (ch *Child) TerminateCommand() {
 	ch.ResumeGroup()
 }
 
-// Kill sends SIGKILL to all processes of the command. It does not rely on the standby, which has been idle and may be
-// slow to wake. But it asks for its help, because only the standby sees the zombies of short-lived processes.
+// Kill sends SIGKILL to all processes of the command. It does not rely on the shim, which has been idle and may be
+// slow to wake. But it asks for its help, because only the shim sees the zombies of short-lived processes.
 func (ch *Child) Kill() {
 	ch.Tree.Kill()
 	if !ch.killRequested {
 		ch.killRequested = true
-		_ = ch.requests.Encode(requestKill) // fails only if the standby is gone
+		_ = ch.requests.Encode(requestKill) // fails only if the shim is gone
 	}
 }
 
@@ -239,20 +239,20 @@ func (ch *Child) pollRemains() remains {
 	return remains(ch.remains.Load())
 }
 
-// Close dismisses the standby, after which nothing stops the remaining processes. It reaps the standby, because every run
+// Close dismisses the shim, after which nothing stops the remaining processes. It reaps the shim, because every run
 // would otherwise leave a zombie in a container whose PID 1 does not reap orphans.
 func (ch *Child) Close() {
 	ch.dismissed.Store(true)
-	_ = ch.requests.Encode(requestExit) // fails only if the standby is gone
-	ch.awaitStandbyExit()
+	_ = ch.requests.Encode(requestExit) // fails only if the shim is gone
+	ch.awaitShimExit()
 	if ch.command != nil {
 		_ = ch.command.Release()
 	}
 }
 
-func (ch *Child) awaitStandbyExit() {
+func (ch *Child) awaitShimExit() {
 	select {
-	case <-ch.standbyExited:
-	case <-time.After(standbyExitTimeout):
+	case <-ch.shimExited:
+	case <-time.After(shimExitTimeout):
 	}
 }

@@ -20,7 +20,7 @@ type procInfo struct {
 	startTime                       uint64 // in clock ticks since the boot
 }
 
-func (p procInfo) isStandby() bool { return p.name == standbyName }
+func (p procInfo) isShim() bool { return p.name == shimName }
 
 func (p procInfo) startedBefore(other procInfo) bool {
 	return cmp.Or(cmp.Compare(p.startTime, other.startTime), cmp.Compare(p.pid, other.pid)) < 0
@@ -30,13 +30,13 @@ func (p procInfo) startedBefore(other procInfo) bool {
 type member struct {
 	procInfo
 	supervisor             bool // it is a nested `run` or `elect`
-	nested                 bool // it descends from such a supervisor, or from its standby
+	nested                 bool // it descends from such a supervisor, or from its shim
 	ancestorTakesInterrupt bool // one of its ancestors among the members does not ignore SIGINT
 }
 
 // members returns the command's processes among procs, including zombies, with each parent before its children.
 //
-// It omits what a nested supervisor or its standby runs in other sessions, because that includes the --on-lost hook, which
+// It omits what a nested supervisor or its shim runs in other sessions, because that includes the --on-lost hook, which
 // must finish. They stop the rest of it themselves. If both die, it all becomes this tree's.
 func (t *Tree) members(procs map[int]procInfo) (found []member) {
 	pids := slices.Sorted(maps.Keys(procs))
@@ -54,7 +54,7 @@ func (t *Tree) members(procs map[int]procInfo) (found []member) {
 		m.supervisor = m.alive && isSupervisor(m.pid)
 		found = append(found, m)
 		child := member{
-			nested:                 m.nested || m.supervisor || m.isStandby(),
+			nested:                 m.nested || m.supervisor || m.isShim(),
 			ancestorTakesInterrupt: m.ancestorTakesInterrupt || !m.ignoresInterrupt,
 		}
 		for _, pid := range children[m.pid] {
@@ -78,7 +78,7 @@ func (t *Tree) members(procs map[int]procInfo) (found []member) {
 	return found
 }
 
-// running returns the members that may be signaled. A nested standby may not: it acts when its supervisor is killed.
+// running returns the members that may be signaled. A nested shim may not: it acts when its supervisor is killed.
 func (t *Tree) running() []member {
-	return slices.DeleteFunc(t.members(listProcesses()), func(m member) bool { return !m.alive || m.isStandby() })
+	return slices.DeleteFunc(t.members(listProcesses()), func(m member) bool { return !m.alive || m.isShim() })
 }

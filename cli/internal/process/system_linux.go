@@ -21,9 +21,9 @@ func executable() (string, error) {
 	return exec.LookPath(os.Args[0])
 }
 
-// nameStandby sets the name under which the main thread, and thus the process, is listed.
-func nameStandby() {
-	name := []byte(standbyName + "\x00")
+// nameShim sets the name under which the main thread, and thus the process, is listed.
+func nameShim() {
+	name := []byte(shimName + "\x00")
 	_, _, _ = unix.Syscall(unix.SYS_PRCTL, unix.PR_SET_NAME, uintptr(unsafe.Pointer(&name[0])), 0) // cannot fail
 }
 
@@ -48,7 +48,7 @@ func killGroupAtExit(pgid int) {
 	}
 }
 
-// waitPIDArgument returns the PID argument with which a supervisor waits for its standby. On Linux it is -1, which means
+// waitPIDArgument returns the PID argument with which a supervisor waits for its shim. On Linux it is -1, which means
 // any child, because the orphans that a subreaper or PID 1 adopts remain zombies unless it reaps them.
 func waitPIDArgument(int) int { return -1 }
 
@@ -62,8 +62,8 @@ func NewGroupAttr() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 }
 
-// standbyAttr returns the attributes of a standby. It must be running when its supervisor dies.
-func standbyAttr() *syscall.SysProcAttr {
+// shimAttr returns the attributes of a shim. It must be running when its supervisor dies.
+func shimAttr() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGCONT}
 }
 

@@ -12,13 +12,13 @@ import (
 
 func executable() (string, error) { return os.Executable() }
 
-func nameStandby() {}
+func nameShim() {}
 
 func adoptOrphans() bool { return false }
 
 func killGroupAtExit(int) {}
 
-func waitPIDArgument(standby int) int { return standby }
+func waitPIDArgument(shim int) int { return shim }
 
 func canListProcesses() bool { return false }
 
@@ -42,7 +42,7 @@ func GroupHasOnlyZombies(int) bool { return false }
 // Unlike on Linux, the kernel does not kill the child if this process is killed.
 func NewGroupAttr() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }
 
-func standbyAttr() *syscall.SysProcAttr { return NewGroupAttr() }
+func shimAttr() *syscall.SysProcAttr { return NewGroupAttr() }
 
 func interruptGroup(pgid int) {
 	if pgid > 1 { // kill(2) takes -1 to mean all processes

@@ -112,7 +112,7 @@ func TestMembers_OmitsWhatIsNotTheCommands(t *testing.T) {
 	add("older helper", 1, os.Getpid(), 1, 9)
 	add("helper of the same tick", 2, os.Getpid(), 1, 10)
 	add("daemon", 4, os.Getpid(), 2, 10)
-	add(standbyName, 5, os.Getpid(), 1, 11)
+	add(shimName, 5, os.Getpid(), 1, 11)
 	add("nested command", 6, base+5, 1, 11)
 	add("nested hook", 7, base+5, 3, 11)
 	add("child of the hook", 8, base+7, 3, 11)
@@ -122,7 +122,7 @@ func TestMembers_OmitsWhatIsNotTheCommands(t *testing.T) {
 	for _, m := range tree.members(procs) {
 		got = append(got, m.name)
 	}
-	if want := []string{"daemon", standbyName, "nested command"}; !slices.Equal(got, want) {
+	if want := []string{"daemon", shimName, "nested command"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -202,7 +202,7 @@ func (t *Tree) killTargets() (targets []int) {
 	others := listProcesses()
 	groups := map[int]bool{}
 	for _, m := range t.members(others) {
-		if !m.isStandby() {
+		if !m.isShim() {
 			delete(others, m.pid)
 			groups[m.pgid] = true
 			if m.alive {

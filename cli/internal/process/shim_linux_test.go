@@ -48,64 +48,64 @@ func TestStart_ExecFails_ReturnsErrno(t *testing.T) {
 	}
 }
 
-// orderStandby starts a standby without a Child, so that the test can close its socket as a dying supervisor does.
-// The standby is stopped.
-func orderStandby(t *testing.T, order standbyOrder) (*os.Process, *os.File) {
+// orderShim starts a shim without a Child, so that the test can close its socket as a dying supervisor does.
+// The shim is stopped.
+func orderShim(t *testing.T, order shimOrder) (*os.Process, *os.File) {
 	t.Helper()
-	standby, socket, err := startStandby(nil, Stdio{})
+	shim, socket, err := startShim(nil, Stdio{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := standby.Signal(syscall.SIGSTOP); err != nil {
+	if err := shim.Signal(syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
 	if err := gob.NewEncoder(socket).Encode(order); err != nil {
 		t.Fatal(err)
 	}
-	return standby, socket
+	return shim, socket
 }
 
-func TestStandby_SupervisorDiesFirst_DoesNotRunCommand(t *testing.T) {
+func TestShim_SupervisorDiesFirst_DoesNotRunCommand(t *testing.T) {
 	marker := t.TempDir() + "/ran"
-	standby, socket := orderStandby(t, standbyOrder{Command: shell("touch " + marker)})
+	shim, socket := orderShim(t, shimOrder{Command: shell("touch " + marker)})
 	socket.Close()
-	_ = standby.Signal(syscall.SIGCONT)
-	_, _ = standby.Wait()
+	_ = shim.Signal(syscall.SIGCONT)
+	_, _ = shim.Wait()
 	if _, err := os.Stat(marker); err == nil {
 		t.Error("the command ran")
 	}
 }
 
-func TestStandby_SupervisorDies_KillsDaemonBeforeCleanup(t *testing.T) {
+func TestShim_SupervisorDies_KillsDaemonBeforeCleanup(t *testing.T) {
 	testenv.Require(t, "flock", "setsid")
 	dir := t.TempDir()
-	standby, socket := orderStandby(t, standbyOrder{
+	shim, socket := orderShim(t, shimOrder{
 		Command: shell("cd " + dir + "; setsid --fork flock work sh -c 'touch started; exec sleep 1000'; exec sleep 1000"),
 		Cleanup: Cleanup{Command: shell("cd " + dir + "; flock -n work touch cleaned"), Timeout: time.Hour},
 	})
-	_ = standby.Signal(syscall.SIGCONT)
+	_ = shim.Signal(syscall.SIGCONT)
 	testenv.Eventually(t, "the daemon to start", func() bool {
 		_, err := os.Stat(dir + "/started")
 		return err == nil
 	})
 	socket.Close()
-	_, _ = standby.Wait()
+	_, _ = shim.Wait()
 	if _, err := os.Stat(dir + "/cleaned"); err != nil {
 		t.Errorf("the cleanup did not run after the daemon's death: %v", err)
 	}
 }
 
-func TestStandby_CleanupHangs_IsKilled(t *testing.T) {
-	standby, socket := orderStandby(t, standbyOrder{
+func TestShim_CleanupHangs_IsKilled(t *testing.T) {
+	shim, socket := orderShim(t, shimOrder{
 		Command: shell("exec sleep 100000"),
 		Cleanup: Cleanup{Command: shell("sleep 100000; :"), Timeout: time.Millisecond},
 	})
-	_ = standby.Signal(syscall.SIGCONT)
+	_ = shim.Signal(syscall.SIGCONT)
 	if err := new(Child).awaitStart(Command{}, gob.NewDecoder(socket)); err != nil {
 		t.Fatal(err)
 	}
 	socket.Close()
-	if state, err := standby.Wait(); err != nil || !state.Exited() {
+	if state, err := shim.Wait(); err != nil || !state.Exited() {
 		t.Errorf("got %v, %v", state, err)
 	}
 }

@@ -16,9 +16,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The standby is a copy of this program that stands between the supervisor and the command. As the command's parent and a
+// The shim is a copy of this program that stands between the supervisor and the command. As the command's parent and a
 // subreaper, it remains an ancestor of all that the command starts, whatever its session, group or environment. It
-// reports what wait(2) tells it over a socket. If that closes before the standby is dismissed, the supervisor has died, so
+// reports what wait(2) tells it over a socket. If that closes before the shim is dismissed, the supervisor has died, so
 // it kills all its descendants and runs the [Cleanup].
 //
 // It has its own process group, so that a signal to the supervisor's job misses it. It stays in the supervisor's session,
@@ -27,26 +27,26 @@ import (
 // The name and the messages must stay compatible: without /proc/self/exe, an upgrade can replace the executable while the
 // supervisor waits for its lock.
 
-// standbyName is the process name and argv[0] of a standby, whose only argument is the socket's descriptor. Neither shows
-// the name of the program or of the command, so pkill does not kill the standby along with those.
-const standbyName = "lock-standby"
+// shimName is the process name and argv[0] of a shim, whose only argument is the socket's descriptor. Neither shows
+// the name of the program or of the command, so pkill does not kill the shim along with those.
+const shimName = "lock-standby"
 
 const (
 	// killInterval is the time between attempts to kill all processes.
 	killInterval = 20 * time.Millisecond
-	// maxSurveyInterval bounds the time until the standby notices a change that causes no SIGCHLD, such as a setsid.
+	// maxSurveyInterval bounds the time until the shim notices a change that causes no SIGCHLD, such as a setsid.
 	maxSurveyInterval = 100 * time.Millisecond
 	// cleanupDelay is how long processes that survive SIGKILL can delay the cleanup, which may be what stops them.
 	cleanupDelay = time.Second
 )
 
-// standbyOrder is the first message to a standby. The command inherits the standby's environment and files.
-type standbyOrder struct {
+// shimOrder is the first message to a shim. The command inherits the shim's environment and files.
+type shimOrder struct {
 	Command Command
 	Cleanup Cleanup
 }
 
-// request is any later message to a standby.
+// request is any later message to a shim.
 type request int
 
 const (
@@ -54,7 +54,7 @@ const (
 	requestExit                    // leave the remaining processes alone
 )
 
-// report is a message from a standby.
+// report is a message from a shim.
 type report struct {
 	Kind    reportKind
 	PID     int            // for reportStarted
@@ -67,7 +67,7 @@ type report struct {
 type reportKind int
 
 const (
-	reportReady reportKind = iota + 1 // the standby runs, and the command has not started
+	reportReady reportKind = iota + 1 // the shim runs, and the command has not started
 	reportStarted
 	reportStartFailed
 	reportStopped
@@ -79,18 +79,18 @@ const (
 
 // init runs on the main thread, which lives as long as the process. Linux would otherwise kill the command early.
 func init() {
-	if len(os.Args) != 2 || os.Args[0] != standbyName {
+	if len(os.Args) != 2 || os.Args[0] != shimName {
 		return
 	}
 	if fd, err := strconv.Atoi(os.Args[1]); err == nil {
 		syscall.CloseOnExec(fd)
-		runStandby(os.NewFile(uintptr(fd), "supervisor"))
+		runShim(os.NewFile(uintptr(fd), "supervisor"))
 	}
 	os.Exit(exitUnknown) // nobody reads it
 }
 
-// standby is the state of a standby process.
-type standby struct {
+// shim is the state of a shim process.
+type shim struct {
 	tree      Tree
 	command   int // its PID, or 0 once it has exited
 	subreaper bool
@@ -98,7 +98,7 @@ type standby struct {
 	reports   *gob.Encoder
 }
 
-func runStandby(socket *os.File) {
+func runShim(socket *os.File) {
 	// A service manager may signal all processes of a service. Unlike an ignored signal, a caught one has its default
 	// action in the command.
 	for _, s := range []os.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM, syscall.SIGABRT} {
@@ -108,10 +108,10 @@ func runStandby(socket *os.File) {
 	}
 	childChanged := make(chan os.Signal, 1)
 	signal.Notify(childChanged, syscall.SIGCHLD)
-	nameStandby()
-	s := &standby{subreaper: adoptOrphans(), reports: gob.NewEncoder(socket)}
+	nameShim()
+	s := &shim{subreaper: adoptOrphans(), reports: gob.NewEncoder(socket)}
 	decoder := gob.NewDecoder(socket)
-	var order standbyOrder
+	var order shimOrder
 	if decoder.Decode(&order) != nil || !s.start(order.Command) {
 		return
 	}
@@ -129,12 +129,12 @@ func runStandby(socket *os.File) {
 }
 
 // send reports whether the supervisor was still there to receive r.
-func (s *standby) send(r report) bool {
+func (s *shim) send(r report) bool {
 	r.Remains = s.remains
 	return s.reports.Encode(r) == nil
 }
 
-func (s *standby) start(c Command) (started bool) {
+func (s *shim) start(c Command) (started bool) {
 	if !s.send(report{Kind: reportReady}) {
 		return false
 	}
@@ -153,8 +153,8 @@ func (s *standby) start(c Command) (started bool) {
 	return true
 }
 
-// serve follows the command's processes until the supervisor dismisses the standby or dies.
-func (s *standby) serve(requests <-chan request, childChanged <-chan os.Signal) (dismissed bool) {
+// serve follows the command's processes until the supervisor dismisses the shim or dies.
+func (s *shim) serve(requests <-chan request, childChanged <-chan os.Signal) (dismissed bool) {
 	killing := false
 	for delay := time.Millisecond; ; {
 		s.update()
@@ -181,7 +181,7 @@ func (s *standby) serve(requests <-chan request, childChanged <-chan os.Signal) 
 }
 
 // killAll kills processes until none remains, or those that do have had their time.
-func (s *standby) killAll() {
+func (s *shim) killAll() {
 	var giveUpAt time.Time
 	for s.remains != remainsNothing {
 		s.tree.Kill()
@@ -196,7 +196,7 @@ func (s *standby) killAll() {
 }
 
 // update reaps the children that have exited, and reports what has changed.
-func (s *standby) update() {
+func (s *shim) update() {
 	exit, hasChildren := s.reap()
 	if s.command != 0 || s.remains == remainsNothing {
 		return
@@ -215,7 +215,7 @@ func (s *standby) update() {
 }
 
 // reap collects the pending changes of all children. It returns the command's exit, if that is among them.
-func (s *standby) reap() (exit *ExitStatus, hasChildren bool) {
+func (s *shim) reap() (exit *ExitStatus, hasChildren bool) {
 	for {
 		var status syscall.WaitStatus
 		pid, err := syscall.Wait4(-1, &status, syscall.WNOHANG|syscall.WUNTRACED|unix.WCONTINUED, nil)
@@ -239,7 +239,7 @@ func (s *standby) reap() (exit *ExitStatus, hasChildren bool) {
 
 // reportIfNeedsTerminal reports an adopted member of the command's group that has stopped to wait for the terminal. While
 // the command runs, it stops too, and stands for its group.
-func (s *standby) reportIfNeedsTerminal(pid int, stoppedBy syscall.Signal) {
+func (s *shim) reportIfNeedsTerminal(pid int, stoppedBy syscall.Signal) {
 	if s.command != 0 || stoppedBy != syscall.SIGTTIN && stoppedBy != syscall.SIGTTOU {
 		return
 	}
