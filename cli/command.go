@@ -15,7 +15,7 @@ type command interface {
 	Run(ctx context.Context, inv *invocation) error
 }
 
-// signalHandler is a command that receives from invocation.shutdownSignals itself.
+// signalHandler is a command that reads the signals of invocation.lifecycle itself.
 type signalHandler interface{ handlesSignals() }
 
 // envIgnorer is a command whose flags must not be set by environment variables in some cases.
@@ -73,7 +73,7 @@ func (inv *invocation) newCommand(impl command, cmd *cobra.Command) *cobra.Comma
 		if _, ok := impl.(signalHandler); ok {
 			return impl.Run(context.Background(), inv)
 		}
-		ctx, stop := withSignalCancel(context.Background(), inv.shutdownSignals, func() { inv.exit(ExitFailed) })
+		ctx, stop := withSignalCancel(context.Background(), inv.lifecycle.Stop, func() { inv.exit(ExitFailed) })
 		defer stop()
 		return impl.Run(ctx, inv)
 	}

@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/sidelock/sidelock/cli/internal/process"
 	"github.com/sidelock/sidelock/cli/internal/supervisor"
 )
 
@@ -17,7 +16,7 @@ const leaveQueueGracePeriod = 100 * time.Millisecond
 var errSuspended = errors.New("suspended")
 
 // acquire waits for a lock or leadership by calling the request function, and returns its result. The context passed to
-// that function is canceled when acquire returns. SIGINT or SIGTERM aborts the wait with a [signalError].
+// that function is canceled when acquire returns. A request to stop aborts the wait with a [signalError].
 //
 // On Ctrl-Z, acquire leaves the queue before it suspends the program, because a suspended waiter would block those
 // behind it. It calls the request function again when the program is resumed.
@@ -32,7 +31,7 @@ func (h *holdRunner) acquire(request func(context.Context) (grant, error)) (gran
 			return g, err
 		}
 		time.Sleep(leaveQueueGracePeriod) // a suspended process cannot send anything
-		process.SuspendOwnGroup()
+		h.invocation.lifecycle.SuspendOwnGroup()
 	}
 }
 
@@ -40,8 +39,6 @@ func (h *holdRunner) acquire(request func(context.Context) (grant, error)) (gran
 // progress reporter gives up waiting for a sidecar. If the request obtains a grant despite being canceled, acquireOnce
 // releases the grant.
 func (h *holdRunner) acquireOnce(request func(context.Context) (grant, error)) (grant, error) {
-	suspended, stopDelivery := process.NotifySuspendSignals()
-	defer stopDelivery()
 	ctx, cancel := context.WithCancel(h.sidecarWaitCtx)
 	reported := false
 	h.options.OnQueued = func(position int) {
@@ -57,9 +54,9 @@ func (h *holdRunner) acquireOnce(request func(context.Context) (grant, error)) (
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		select {
-		case s := <-h.invocation.shutdownSignals:
+		case s := <-h.invocation.lifecycle.Stop:
 			cause = &signalError{s}
-		case <-suspended:
+		case <-h.invocation.lifecycle.Suspend:
 			cause = errSuspended
 		case <-ctx.Done():
 		}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"math"
+	"os"
+	"syscall"
 	"time"
 
 	"github.com/sidelock/sidelock/cli/internal/display"
@@ -71,7 +73,7 @@ func (h *holdRunner) timeoutForRelease(v supervisor.Result) time.Duration {
 	case v.StopRequested:
 		return min(addresses*releaseAfterSignalTimeout, releaseTimeout)
 	case !h.reportsResult(v):
-		return addresses * releaseTimeout
+		return h.invocation.host.timeout(addresses * releaseTimeout)
 	case h.roundDeadline.IsZero():
 		return roundResultTimeout
 	}
@@ -97,17 +99,20 @@ func (h *holdRunner) release(g grant, v supervisor.Result) {
 	}
 }
 
-// cancelOnSignal returns a context that is canceled shortly after the next SIGINT or SIGTERM. It lets the user
-// interrupt the report of a round's result, which is otherwise retried for up to an hour. The short delay gives a
-// healthy cluster time to record the result anyway.
+// cancelOnSignal returns a context that is canceled shortly after the next request to stop. It lets the user interrupt the
+// report of a round's result, which is otherwise retried for up to an hour. The short delay gives a healthy cluster time to
+// record the result anyway. SIGHUP does not count, because the result matters even if the terminal has been closed.
 func (h *holdRunner) cancelOnSignal(parent context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(parent)
 	go func() {
-		select {
-		case <-h.invocation.shutdownSignals:
-			time.AfterFunc(lostOrInterruptedReleaseTimeout, cancel)
-		case <-ctx.Done():
+		for s := os.Signal(syscall.SIGHUP); s == syscall.SIGHUP; {
+			select {
+			case s = <-h.invocation.lifecycle.Stop:
+			case <-ctx.Done():
+				return
+			}
 		}
+		time.AfterFunc(lostOrInterruptedReleaseTimeout, cancel)
 	}()
 	return ctx, cancel
 }

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/api"
+	"github.com/sidelock/sidelock/cli/internal/process"
 	"github.com/sidelock/sidelock/client"
 	"github.com/sidelock/sidelock/server/config"
 	"github.com/sidelock/sidelock/test/support/testenv"
@@ -136,7 +137,7 @@ func invokeOnHost(t *testing.T, host hostEnv, env []string, args ...string) invo
 		}},
 		env:    newEnvironment(append([]string{"HOME=/h"}, env...)),
 		host:   host,
-		stdout: &stdout, stderr: &stderr, shutdownSignals: make(chan os.Signal),
+		stdout: &stdout, stderr: &stderr, lifecycle: new(process.Lifecycle),
 		exit: func(code int) { t.Errorf("unexpected call to exit(%d)", code) },
 	}
 	out.code = runCommandLine(args, inv)

@@ -49,7 +49,7 @@ func newProgressReporter(inv *invocation, giveUp context.CancelCauseFunc) *progr
 		out:            logging.NewAsyncWriter(inv.stderr, inv.host.timeout(flushTimeout)),
 		start:          time.Now(),
 		abortCommand:   giveUp,
-		sidecarTimeout: sidecarWaitTimeout,
+		sidecarTimeout: inv.host.timeout(sidecarWaitTimeout),
 		lastReportedAt: map[failureKind]time.Time{},
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sidelock/sidelock/cli/internal/process"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
 )
@@ -67,7 +68,7 @@ func recoverFrom(t *testing.T, s raftnode.RecoverySourceDir, terminal bool, type
 			timeZone:    time.UTC,
 			dropToOwner: func(dir string) (string, error) { return dir, nil },
 		},
-		stdin: in, stdout: &stdout, stderr: &stderr, shutdownSignals: make(chan os.Signal), exit: func(int) {},
+		stdin: in, stdout: &stdout, stderr: &stderr, lifecycle: new(process.Lifecycle), exit: func(int) {},
 	}
 	r.code = runCommandLine(append([]string{"recover"}, args...), inv)
 	r.stdout, r.stderr = stdout.String(), stderr.String()

@@ -46,22 +46,20 @@ func KillGroup(leader *os.Process) error { return syscall.Kill(-leader.Pid, sysc
 func NewSessionAttr() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setsid: true} }
 
 // startProcess starts a shim, and has it start c.
-func startProcess(c Command, env []string, stdio Stdio, cleanup Cleanup) (*Child, error) {
+func (l *Lifecycle) startProcess(c Command, env []string, stdio Stdio, cleanup Cleanup) (*Child, error) {
 	adoptOrphans() // in case the shim dies
-	shim, socket, err := startShim(env, stdio)
+	shimExited := make(chan struct{})
+	shim, socket, err := l.children.startShim(env, stdio, shimExited)
 	if err != nil {
 		return nil, selfExecError(err)
 	}
 	ch := &Child{
-		Tree:       Tree{PGID: noGroup, SendSignal: syscall.Kill, root: shim.Pid},
+		Tree:       Tree{PGID: noGroup, SendSignal: syscall.Kill, root: shim.pid},
 		Exited:     make(chan ExitStatus, 1),
 		Stopped:    make(chan syscall.Signal, 1),
 		requests:   gob.NewEncoder(socket),
-		shimExited: make(chan struct{}),
+		shimExited: shimExited,
 	}
-	orphans := Tree{SendSignal: syscall.Kill, root: os.Getpid()}
-	orphans.since, _ = readProcess(shim.Pid) // without /proc, no orphan is found anyway
-	go ch.waitForShim(shim)
 	_ = ch.requests.Encode(shimOrder{c, cleanup}) // if this fails, so does the next step
 	reports := gob.NewDecoder(socket)
 	if err := ch.awaitStart(c, reports); err != nil {
@@ -69,10 +67,10 @@ func startProcess(c Command, env []string, stdio Stdio, cleanup Cleanup) (*Child
 		ch.awaitShimExit()
 		return nil, err
 	}
-	orphans.PGID = ch.PGID
+	orphans := Tree{PGID: ch.PGID, SendSignal: syscall.Kill, root: os.Getpid(), since: shim}
 	go func() {
 		defer socket.Close()
-		ch.follow(reports, orphans)
+		ch.follow(reports, &l.children, orphans)
 	}()
 	return ch, nil
 }
@@ -97,31 +95,12 @@ func startShim(env []string, stdio Stdio) (*os.Process, *os.File, error) {
 	syscall.CloseOnExec(fds[0])
 	cmd := newCmd(Command{self, []string{shimName, strconv.Itoa(fds[1])}}, env, stdio)
 	cmd.SysProcAttr = shimAttr()
+	defer catchSIGTTOU()()
 	if err := cmd.Start(); err != nil {
 		_ = unix.Close(fds[0])
 		return nil, nil, err
 	}
 	return cmd.Process, os.NewFile(uintptr(fds[0]), "shim"), nil
-}
-
-// waitForShim reaps the shim, and resumes it whenever someone stops it.
-func (ch *Child) waitForShim(shim *os.Process) {
-	defer close(ch.shimExited)
-	defer func() { _ = shim.Release() }()
-	for {
-		var status syscall.WaitStatus
-		pid, err := syscall.Wait4(waitPIDArgument(shim.Pid), &status, syscall.WUNTRACED, nil)
-		switch {
-		case errors.Is(err, syscall.EINTR):
-		case err != nil:
-			return
-		case pid != shim.Pid: // the hook, or an adopted orphan
-		case isStopped(status):
-			_ = syscall.Kill(pid, syscall.SIGCONT)
-		default:
-			return
-		}
-	}
 }
 
 // awaitStart returns an error if it is certain that the command has not run.
@@ -143,7 +122,7 @@ func (ch *Child) awaitStart(c Command, reports *gob.Decoder) error {
 
 // follow passes the shim's reports on. If the shim dies, this process adopts its descendants, and kills them,
 // because nothing would stop them after its own death.
-func (ch *Child) follow(reports *gob.Decoder, orphans Tree) {
+func (ch *Child) follow(reports *gob.Decoder, children *reaper, orphans Tree) {
 	exited := false
 	for stops := uint64(0); ; {
 		var r report
@@ -175,20 +154,11 @@ func (ch *Child) follow(reports *gob.Decoder, orphans Tree) {
 	}
 	for !ch.dismissed.Load() {
 		time.Sleep(killInterval)
-		if reapAll(); orphans.survey() == remainsNothing {
+		if children.survey(&orphans) == remainsNothing {
 			ch.remains.Store(int32(remainsNothing))
 			return
 		}
 		orphans.Kill()
-	}
-}
-
-// reapAll reaps the children that have exited.
-func reapAll() {
-	for {
-		if pid, _ := syscall.Wait4(-1, nil, syscall.WNOHANG, nil); pid <= 0 {
-			return
-		}
 	}
 }
 
@@ -239,8 +209,8 @@ func (ch *Child) pollRemains() remains {
 	return remains(ch.remains.Load())
 }
 
-// Close dismisses the shim, after which nothing stops the remaining processes. It reaps the shim, because every run
-// would otherwise leave a zombie in a container whose PID 1 does not reap orphans.
+// Close dismisses the shim, after which nothing stops the remaining processes. It waits for the shim, because every
+// run would otherwise leave a zombie in a container whose PID 1 does not reap orphans.
 func (ch *Child) Close() {
 	ch.dismissed.Store(true)
 	_ = ch.requests.Encode(requestExit) // fails only if the shim is gone

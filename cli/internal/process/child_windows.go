@@ -18,7 +18,7 @@ type Child struct {
 	Stopped chan syscall.Signal // never signaled
 }
 
-func startProcess(c Command, env []string, stdio Stdio, _ Cleanup) (*Child, error) {
+func (*Lifecycle) startProcess(c Command, env []string, stdio Stdio, _ Cleanup) (*Child, error) {
 	ch := &Child{cmd: newCmd(c, env, stdio), Exited: make(chan ExitStatus, 1)}
 	if err := launch(ch.cmd); err != nil {
 		return nil, err
@@ -59,21 +59,21 @@ func NewGroupAttr() *syscall.SysProcAttr { return nil }
 
 func NewSessionAttr() *syscall.SysProcAttr { return nil }
 
-// NotifyForwardedSignals returns no signals on this system.
-func NotifyForwardedSignals() (<-chan os.Signal, func()) { return nil, func() {} }
+// catchSupervisorSignals does nothing, because this system has no further signals.
+func catchSupervisorSignals(_, _ chan<- os.Signal) {}
 
-// NotifySuspendSignals returns no signals on this system.
-func NotifySuspendSignals() (<-chan os.Signal, func()) { return nil, func() {} }
+func hasControllingTerminal() bool { return false }
+
+// reaper is empty because this system has no zombies.
+type reaper struct{}
+
+func (*reaper) start() {}
 
 func MarkAsSupervisor() (unmark func()) { return func() {} }
 
 func CanSuspend() bool { return false }
 
-func SuspendOwnGroup() {}
-
-func CatchSIGTTOU() {}
-
-func IgnoreSIGTTOU() {}
+func suspendOwnGroup() {}
 
 // JobControl is empty because this system has no job control.
 type JobControl struct{}
@@ -90,7 +90,7 @@ func (*JobControl) Close() {}
 
 func (*JobControl) HandleCommandStop(syscall.Signal) (suspend bool) { return false }
 
-func (*JobControl) Suspend(func() bool) {}
+func (*JobControl) Suspend(*Lifecycle, func() bool) {}
 
 func (*JobControl) ChildNeedsTerminal() bool { return false }
 

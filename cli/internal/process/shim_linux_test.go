@@ -5,7 +5,9 @@ import (
 	"errors"
 	"os"
 	"os/exec"
+	"os/signal"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -15,9 +17,23 @@ import (
 
 func shell(script string) Command { return Command{"/bin/sh", []string{"sh", "-c", script}} }
 
+// reapDuringTest returns a Lifecycle that reaps all children of the test's process until the test ends.
+func reapDuringTest(t *testing.T) *Lifecycle {
+	l, childChanged := new(Lifecycle), make(chan os.Signal, 1)
+	signal.Notify(childChanged, syscall.SIGCHLD)
+	var wg sync.WaitGroup
+	wg.Go(func() { l.children.run(childChanged) })
+	t.Cleanup(func() {
+		signal.Stop(childChanged)
+		close(childChanged)
+		wg.Wait()
+	})
+	return l
+}
+
 func startScript(t *testing.T, script string, cleanup Cleanup) *Child {
 	t.Helper()
-	ch, err := Start(shell(script), nil, Stdio{}, cleanup)
+	ch, err := reapDuringTest(t).Start(shell(script), nil, Stdio{}, cleanup)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -42,7 +58,7 @@ func TestStart_ArgumentIsNotUTF8_ReachesCommandUnchanged(t *testing.T) {
 }
 
 func TestStart_ExecFails_ReturnsErrno(t *testing.T) {
-	_, err := Start(Command{t.TempDir() + "/missing", []string{"missing"}}, nil, Stdio{}, Cleanup{})
+	_, err := reapDuringTest(t).Start(Command{t.TempDir() + "/missing", []string{"missing"}}, nil, Stdio{}, Cleanup{})
 	if !errors.Is(err, syscall.ENOENT) {
 		t.Errorf("got %v, want ENOENT", err)
 	}

@@ -99,13 +99,8 @@ type shim struct {
 }
 
 func runShim(socket *os.File) {
-	// A service manager may signal all processes of a service. Unlike an ignored signal, a caught one has its default
-	// action in the command.
-	for _, s := range []os.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM, syscall.SIGABRT} {
-		if !signal.Ignored(s) {
-			signal.Notify(make(chan os.Signal, 1), s)
-		}
-	}
+	// A service manager may signal all processes of a service.
+	catch(syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM, syscall.SIGABRT)
 	childChanged := make(chan os.Signal, 1)
 	signal.Notify(childChanged, syscall.SIGCHLD)
 	nameShim()

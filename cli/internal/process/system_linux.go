@@ -48,10 +48,6 @@ func killGroupAtExit(pgid int) {
 	}
 }
 
-// waitPIDArgument returns the PID argument with which a supervisor waits for its shim. On Linux it is -1, which means
-// any child, because the orphans that a subreaper or PID 1 adopts remain zombies unless it reaps them.
-func waitPIDArgument(int) int { return -1 }
-
 // NewGroupAttr returns the attributes that start a child in its own process group. The child and its
 // descendants can then be signaled together. The terminal does not send Ctrl-C to that process group, so the
 // child receives it only once, when this process forwards it.

@@ -18,8 +18,6 @@ func adoptOrphans() bool { return false }
 
 func killGroupAtExit(int) {}
 
-func waitPIDArgument(shim int) int { return shim }
-
 func canListProcesses() bool { return false }
 
 func listProcesses() map[int]procInfo { return nil }

@@ -17,11 +17,6 @@ import (
 	"github.com/sidelock/sidelock/client"
 )
 
-func TestMain(m *testing.M) {
-	process.FlushSignals() // the first use of os/signal starts goroutines that must not belong to a bubble
-	os.Exit(m.Run())
-}
-
 // scenario describes a command and what happens to it.
 type scenario struct {
 	Policy
@@ -119,9 +114,9 @@ func newWorld(sc scenario) *world {
 func simulate(t *testing.T, sc scenario) (w *world, result Result) {
 	synctest.Test(t, func(*testing.T) {
 		w = newWorld(sc)
-		s := &supervisor{name: "job", processes: w, exited: w.exited, suspendSignals: w.suspendSignals}
-		s.Config = Config{Policy: sc.Policy, Grant: w, StopSignals: w.stopSignals, OtherSignals: w.otherSignals,
-			Printf: w.printf, FeedWatchdog: func(context.Context) {}}
+		s := &supervisor{name: "job", processes: w, exited: w.exited}
+		s.Config = Config{Policy: sc.Policy, Grant: w, Printf: w.printf, FeedWatchdog: func(context.Context) {},
+			Lifecycle: &process.Lifecycle{Stop: w.stopSignals, Forwarded: w.otherSignals, Suspend: w.suspendSignals}}
 		if sc.hookTakes > 0 {
 			s.runHook = w.runHook
 		}
@@ -195,7 +190,7 @@ func (w *world) Signal(sig os.Signal) {
 	case syscall.SIGINT:
 		w.deliver("SIGINT", "command", "child")
 	case syscall.SIGTERM, syscall.SIGHUP:
-		w.deliver(signalNames[sig], "command")
+		w.deliver(process.StopSignalNames[sig], "command")
 	}
 	if (sig == syscall.SIGTERM || sig == syscall.SIGINT) && !w.ignoresTerm {
 		w.after(signalDelay, func(w *world) { w.exit(process.ExitStatus{}) })

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/cli/internal/display"
+	"github.com/sidelock/sidelock/cli/internal/process"
 )
 
 // watchLeftovers continues watch after the command itself has exited. If it exited on its own, its other processes, such
@@ -21,7 +22,7 @@ func (s *supervisor) watchLeftovers() endReason {
 	switch {
 	case s.stopRequested:
 		return s.stopLeftovers()
-	case s.hupOrQuit && s.status.Signal == signalNames[s.lastRequest]: // so the signal was a request to stop
+	case s.hupOrQuit && s.status.Signal == process.StopSignalNames[s.lastRequest]: // so the signal was a request to stop
 		s.stopSignalCount++
 		return s.stopLeftovers()
 	case s.status.Signal != "" && s.processes.AllExited():
@@ -127,7 +128,7 @@ func (s *supervisor) linger(stopping bool) (reason endReason, detail string) {
 		case event == eventTimeout:
 			return timedOut, "--timeout has expired"
 		case event == eventStopSignal && (!stopping || s.stopSignalCount > 1), isHupOrQuit(sig):
-			return lingerAborted, "got " + signalNames[sig]
+			return lingerAborted, "got " + process.StopSignalNames[sig]
 		case event == eventCommandStopped && stopping:
 			s.terminal.HandleCommandStop(sig.(syscall.Signal)) // a program may restore the terminal as it exits
 		case event == eventTick:
