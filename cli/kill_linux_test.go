@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"strconv"
@@ -114,6 +115,32 @@ func TestRun_WorkIsStopped_KillsDaemonBeforeRelease(t *testing.T) {
 			stop(p, h)
 			s.nextRelease(t)
 			wantPrintedGroupsDead(t, p)
+		})
+	}
+}
+
+// A server that puts itself into the background would otherwise run on every candidate's machine.
+func TestDaemon_CommandFailsOrIsService_IsStoppedBeforeRelease(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		verb       string
+		code, want int
+	}{{"run", 3, 3}, {"elect", 3, 3}, {"elect", 0, ExitFailed}} {
+		t.Run(fmt.Sprint(c.verb, " ", c.code), func(t *testing.T) {
+			t.Parallel()
+			s := newFakeSidecar(t)
+			script := fmt.Sprintf(`%s; until [ -e "$ALIVE.go" ]; do sleep 0.02; done; exit %d`, daemonScript, c.code)
+			p := startSidelock(t, s, append([]string{c.verb, "web", "--ttl=1h", "--linger=50ms"}, killAfterArgs(0, script)...)...)
+			s.nextStream(t).grant(17)
+			p.out.await(t, "ready")
+			if err := os.WriteFile(p.fifo+".go", nil, 0o600); err != nil {
+				t.Fatal(err)
+			}
+			release := s.nextRelease(t)
+			wantPrintedGroupsDead(t, p)
+			close(release.proceed)
+			p.wantExit(c.want)
+			mustContain(t, p.log.String(), "Keep a server in the foreground")
 		})
 	}
 }

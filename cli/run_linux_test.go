@@ -235,7 +235,7 @@ func TestRun_EscapedProcess_IsKilledBeforeRelease(t *testing.T) {
 	p.wantExit(ExitLockLost)
 }
 
-func TestRun_CommandEndsOnItsOwn_LeavesDaemonAlone(t *testing.T) {
+func TestRun_CommandSucceeds_LeavesDaemonAlone(t *testing.T) {
 	t.Parallel()
 	s, p, _ := runNightly(t, shellArgs(
 		`setsid sh -c 'echo pid $$; echo away; exec sleep 1000 >/dev/null 2>&1' &

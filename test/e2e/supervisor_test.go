@@ -30,6 +30,7 @@ type stopTrigger struct {
 	name, verb string
 	flags      []string
 	onSIGTERM  string // what the work does; it ignores the signal if this is empty
+	exitCode   string // with which the command exits once the file with the suffix .exit exists
 	stop       func(t *testing.T, n *testcluster.Node, h supervisedWork)
 	ending     string // part of the grant's history
 }
@@ -46,6 +47,8 @@ var (
 			stop: func(t *testing.T, n *testcluster.Node, w supervisedWork) { mustRun(t, n, "transfer", w.name) }},
 		{name: "timeout", verb: "run", flags: slices.Concat(killSoon, []string{"--timeout=3s"}),
 			stop: func(*testing.T, *testcluster.Node, supervisedWork) {}},
+		{name: "the command fails", verb: "run", flags: killSoon, exitCode: "1", stop: letCommandExit},
+		{name: "the command exits under elect", verb: "elect", flags: killSoon, exitCode: "0", stop: letCommandExit},
 		{name: "SIGKILL of run", verb: "run", flags: []string{"--ttl=10s"}, stop: signalSupervisor(syscall.SIGKILL), ending: "expired"},
 		{name: "SIGKILL of elect", verb: "elect", flags: []string{"--ttl=10s"}, stop: signalSupervisor(syscall.SIGKILL), ending: "expired"},
 	}
@@ -62,6 +65,12 @@ func signalSupervisor(s syscall.Signal) func(*testing.T, *testcluster.Node, supe
 		if err := syscall.Kill(w.supervisorPID, s); err != nil {
 			t.Fatal(err)
 		}
+	}
+}
+
+func letCommandExit(t *testing.T, _ *testcluster.Node, w supervisedWork) {
+	if err := os.WriteFile(w.file+".exit", nil, 0o600); err != nil {
+		t.Fatal(err)
 	}
 }
 
@@ -91,7 +100,11 @@ func startSupervisedWork(t *testing.T, g *testcluster.Cluster, trigger stopTrigg
 	w := supervisedWork{name: strings.ReplaceAll(kind, " ", "-"), file: filepath.Join(t.TempDir(), "work")}
 	work := fmt.Sprintf(`trap '%s' TERM; exec 9>"$0"; flock 9; echo >"$0.started"; while [ -e "$0" ]; do sleep 0.1; done`,
 		trigger.onSIGTERM)
-	script := `[ -e "$0.holder" ] && exit; echo $FENCING_TOKEN >"$0.holder"; ` + descendantKinds[kind] + `; exec sleep 1000`
+	rest := `; exec sleep 1000`
+	if trigger.exitCode != "" {
+		rest = ` & until [ -e "$0.exit" ]; do sleep 0.1; done; exit ` + trigger.exitCode
+	}
+	script := `[ -e "$0.holder" ] && exit; echo $FENCING_TOKEN >"$0.holder"; ` + descendantKinds[kind] + rest
 	g.StartBackgroundProgram("/bin/sh", slices.Concat(
 		[]string{"-c", `echo $$ >"$0.pid"; exec "$@"`, w.file, testcluster.Binary(), trigger.verb, "--server", n.API, w.name},
 		trigger.flags, []string{"--", "sh", "-c", script, w.file, "/bin/sh", "-c", work, w.file})...)

@@ -21,8 +21,10 @@ import (
 type scenario struct {
 	Policy
 	steps        []string // keys of actions; one happens every stepInterval
-	leftover     bool     // the command has a "child" in its process group, and an "escaped" one outside it
-	daemon       bool     // the leftovers are in another session
+	lateStep     string   // happens lateBy after the last of the steps
+	lateBy       time.Duration
+	leftover     bool // the command has a "child" in its process group, and an "escaped" one outside it
+	daemon       bool // the leftovers are in another session
 	ignoresTerm  bool
 	otherUser    bool
 	hookTakes    time.Duration // 0 if there is no hook
@@ -106,6 +108,9 @@ func newWorld(sc scenario) *world {
 	w.ctx, w.cancel = context.WithCancelCause(context.Background())
 	for i, step := range sc.steps {
 		w.after(time.Duration(i+1)*stepInterval, actions[step])
+	}
+	if sc.lateStep != "" {
+		w.after(time.Duration(len(sc.steps))*stepInterval+sc.lateBy, actions[sc.lateStep])
 	}
 	return w
 }

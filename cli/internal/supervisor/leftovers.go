@@ -41,7 +41,7 @@ func (s *supervisor) watchLeftovers() endReason {
 		}
 		if s.lossCause() != nil {
 			reason, detail = grantLost, s.reportLoss()
-		} else if s.stopRequested {
+		} else if !s.commandSucceeded() {
 			return s.stopLeftovers()
 		}
 	}
@@ -84,10 +84,10 @@ func (s *supervisor) signalLeftovers() {
 	}
 }
 
-// hasLeftovers reports whether there are processes to wait for. Daemons count if the command was or may have been asked to
-// stop.
+// hasLeftovers reports whether there are processes to wait for. Only a job that has succeeded may leave daemons, such as an
+// SSH master. Those of a failed job may be its workers, and that of a service is the service itself.
 func (s *supervisor) hasLeftovers(stopping bool) bool {
-	if stopping || s.hupOrQuit {
+	if stopping || s.Kind == Service || !s.commandSucceeded() {
 		return !s.processes.AllExited()
 	}
 	return !s.processes.OnlyDaemonsRemain()
@@ -121,8 +121,8 @@ func (s *supervisor) linger(stopping bool) (reason endReason, detail string) {
 			delay = s.pollInterval() // no event announces the deadline of a transfer
 		}
 		if time.Until(deadline) <= 0 {
-			return lingerAborted, fmt.Sprintf("they are still running after %s. Wait for them in the command, or raise --linger",
-				display.FlagValue(s.Linger))
+			return lingerAborted, fmt.Sprintf("they are still running after %s. Keep a server in the foreground, "+
+				"wait for other processes in the command, or raise --linger", display.FlagValue(s.Linger))
 		}
 		switch event, sig := s.nextEvent(time.After(min(delay, time.Until(deadline)))); {
 		case event == eventTimeout:
