@@ -135,9 +135,8 @@ func (p *testProcess) deliver(sig syscall.Signal) {
 	})
 }
 
-// childOf returns the PID of the only child of a process.
-func childOf(t *testing.T, parent int) int {
-	t.Helper()
+// childOf returns the PID of the only child of a process, or 0 if it has none.
+func childOf(parent int) int {
 	stats, _ := filepath.Glob("/proc/[0-9]*/stat")
 	for _, path := range stats {
 		stat, _ := os.ReadFile(path)
@@ -146,7 +145,6 @@ func childOf(t *testing.T, parent int) int {
 			return pid
 		}
 	}
-	t.Fatalf("process %d has no child", parent)
 	return 0
 }
 
@@ -212,7 +210,7 @@ func (e *lifecycleEvent) happen(c *lifecycleCase) {
 		c.deliver(e.signal)
 		return
 	}
-	c.jobPID = childOf(c.t, c.programPID())
+	c.jobPID = childOf(c.programPID()) // that of unshare
 	if err := os.WriteFile(c.fifo+".go", nil, 0o600); err != nil {
 		c.t.Fatal(err)
 	}

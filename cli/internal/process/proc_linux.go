@@ -84,6 +84,22 @@ func parseProcStat(pid int, stat []byte) (procInfo, bool) {
 	}, true
 }
 
+// causeOfStop returns the signal because of which a process has stopped, given the signal s that has stopped it. A wrapper
+// such as runuser blocks the terminal's stop signals, which therefore stay pending. When one of them has stopped its child,
+// it sends itself SIGSTOP.
+func causeOfStop(pid int, s syscall.Signal) syscall.Signal {
+	status, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/status") // without it, no signal is known to be pending
+	_, rest, _ := bytes.Cut(status, []byte("\nShdPnd:\t"))
+	mask, _, _ := bytes.Cut(rest, []byte("\n"))
+	pending, _ := strconv.ParseUint(string(mask), 16, 64)
+	for _, cause := range []syscall.Signal{syscall.SIGTTIN, syscall.SIGTTOU, syscall.SIGTSTP} {
+		if s == syscall.SIGSTOP && pending&(1<<(cause-1)) != 0 {
+			return cause
+		}
+	}
+	return s
+}
+
 // GroupHasOnlyZombies reports whether a process group contains no live process. Zombies remain forever in a container
 // whose init process does not reap them.
 func GroupHasOnlyZombies(pgid int) bool {

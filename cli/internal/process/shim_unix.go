@@ -223,7 +223,7 @@ func (s *shim) reap() (exit *ExitStatus, hasChildren bool) {
 		case isContinued(status):
 			s.send(report{Kind: reportContinued})
 		case isStopped(status):
-			s.send(report{Kind: reportStopped, Signal: status.StopSignal()})
+			s.send(report{Kind: reportStopped, Signal: causeOfStop(pid, status.StopSignal())})
 		case status.Signaled():
 			s.command, exit = 0, new(killedBy(status.Signal()))
 		default:

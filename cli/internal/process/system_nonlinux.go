@@ -24,6 +24,8 @@ func listProcesses() map[int]procInfo { return nil }
 
 func readProcess(int) (procInfo, bool) { return procInfo{}, false }
 
+func causeOfStop(_ int, s syscall.Signal) syscall.Signal { return s }
+
 func MarkAsSupervisor() (unmark func()) { return func() {} }
 
 func isSupervisor(int) bool { return false }
