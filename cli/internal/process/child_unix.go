@@ -93,7 +93,7 @@ func startShim(env []string, stdio Stdio) (*os.Process, *os.File, error) {
 	defer unix.Close(fds[1])
 	// The shim inherits the other end. ExtraFiles would overwrite descriptor 3, which the command may need.
 	syscall.CloseOnExec(fds[0])
-	cmd := newCmd(Command{self, []string{shimName, strconv.Itoa(fds[1])}}, env, stdio)
+	cmd := newCmd(Command{self, []string{shimName, shimName, strconv.Itoa(fds[1])}}, env, stdio)
 	cmd.SysProcAttr = shimAttr()
 	defer catchSIGTTOU()()
 	if err := cmd.Start(); err != nil {

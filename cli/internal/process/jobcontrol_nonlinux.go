@@ -12,7 +12,7 @@ import (
 // stopOwnProcessGroup sends SIGTTIN to this process's group. The Go runtime keeps catching that signal, so this process
 // stops itself with SIGSTOP. It does so only if it appears to be part of a shell's job, which the shell can resume.
 func stopOwnProcessGroup() (restoreHandler func()) {
-	session, _ := unix.Getsid(0) // cannot fail for this process
+	session := ownSession()
 	parentSession, err := unix.Getsid(os.Getppid())
 	if err == nil && parentSession == session && unix.Getpgrp() != session {
 		_ = syscall.Kill(0, syscall.SIGTTIN)

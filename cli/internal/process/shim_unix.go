@@ -27,8 +27,9 @@ import (
 // The name and the messages must stay compatible: without /proc/self/exe, an upgrade can replace the executable while the
 // supervisor waits for its lock.
 
-// shimName is the process name and argv[0] of a shim, whose only argument is the socket's descriptor. Neither shows
-// the name of the program or of the command, so pkill does not kill the shim along with those.
+// shimName is the process name and argv[0] of a shim. Its arguments are that name again, because QEMU's user mode may replace
+// argv[0], and the socket's descriptor. None shows the name of the program or of the command, so pkill does not kill the
+// shim along with those.
 const shimName = "lock-standby"
 
 const (
@@ -79,10 +80,11 @@ const (
 
 // init runs on the main thread, which lives as long as the process. Linux would otherwise kill the command early.
 func init() {
-	if len(os.Args) != 2 || os.Args[0] != shimName {
+	n := len(os.Args)
+	if n < 2 || n > 3 || os.Args[n-2] != shimName {
 		return
 	}
-	if fd, err := strconv.Atoi(os.Args[1]); err == nil {
+	if fd, err := strconv.Atoi(os.Args[n-1]); err == nil {
 		syscall.CloseOnExec(fd)
 		runShim(os.NewFile(uintptr(fd), "supervisor"))
 	}

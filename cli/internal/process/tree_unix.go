@@ -7,12 +7,13 @@ import (
 	"fmt"
 	"maps"
 	"math"
-	"os"
 	"runtime"
 	"slices"
 	"strings"
 	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // noGroup replaces [Tree.PGID] once the group is empty. No process can have this ID, so a signal to it fails with ESRCH.
@@ -234,13 +235,12 @@ const (
 // short-lived processes, but not the zombies that it leaves with the root.
 func (t *Tree) survey() remains {
 	groupExists := t.groupExists()
-	procs := listProcesses()
-	result, groupSeen := remainsNothing, false
-	for _, m := range t.members(procs) {
+	result, groupSeen, session := remainsNothing, false, ownSession()
+	for _, m := range t.members(listProcesses()) {
 		groupSeen = groupSeen || m.pgid == t.PGID
 		switch {
 		case !m.alive && m.parentPID != t.root: // its parent may never reap it
-		case m.sessionID == procs[os.Getpid()].sessionID:
+		case m.sessionID == session:
 			return remainsWork
 		default:
 			result = remainsDaemons
@@ -259,8 +259,14 @@ func (t *Tree) HasNestedSupervisor() bool {
 
 // HasOtherSession reports whether one of the command's processes runs in another session.
 func (t *Tree) HasOtherSession() bool {
-	self, _ := readProcess(os.Getpid()) // without /proc, there are no members either
-	return slices.ContainsFunc(t.running(), func(m member) bool { return m.sessionID != self.sessionID })
+	session := ownSession()
+	return slices.ContainsFunc(t.running(), func(m member) bool { return m.sessionID != session })
+}
+
+// ownSession does not read /proc, because QEMU's user mode makes up a process's own entry, with session 0.
+func ownSession() int {
+	id, _ := unix.Getsid(0) // cannot fail for this process
+	return id
 }
 
 // DescribeRemainingProcesses names the first few of the command's remaining processes, or else their group. The result may
