@@ -3,7 +3,6 @@ package cli
 import (
 	"fmt"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"github.com/sidelock/sidelock/cli/internal/flags"
@@ -34,25 +33,6 @@ var remoteWorkCommands = map[string]string{
 // commandAliases rewrites other spellings of a command to the one in [remoteWorkCommands].
 var commandAliases = strings.NewReplacer("podman", "docker", "nerdctl", "docker", "-compose", " compose", " container ", " ")
 
-// switches holds the options that take no value, for the programs and subcommands whose options must be skipped. The
-// first word has the letters of the short options, and the others are long options.
-var switches = map[string]string{
-	"docker":         "D --debug --tls --tlsverify",
-	"podman":         "r --remote --syslog --transient-store --noout",
-	"nerdctl":        " --debug --debug-full --experimental --insecure-registry",
-	"compose":        composeSwitches,
-	"docker-compose": composeSwitches,
-	"kubectl":        " --disable-compression --insecure-skip-tls-verify --match-server-version --warnings-as-errors",
-	"systemctl": "afilqrTv --all --force --full --no-ask-password --no-block --no-legend --no-pager --no-reload " +
-		"--no-wall --no-warn --now --plain --quiet --runtime --show-transaction --system --user --value --verbose --wait",
-	"systemd-run": "dGPqrt --collect --no-ask-password --no-block --pipe --pty --quiet --remain-after-exit --same-dir " +
-		"--scope --send-sighup --slice-inherit --system --user --wait",
-	"sudo": "ABbEHikNnPSs --askpass --background --bell --login --no-update --non-interactive --preserve-env " +
-		"--preserve-groups --reset-timestamp --set-home --shell --stdin",
-}
-
-const composeSwitches = " --all-resources --compatibility --dry-run --no-ansi --skip-hostname-check --tls --tlsverify --verbose"
-
 // unstoppableWork describes a command whose work this process cannot stop.
 type unstoppableWork struct {
 	reason   string // a clause, such as "docker run starts work that sidelock cannot stop"
@@ -67,13 +47,11 @@ func findUnstoppableWork(command []string, privileged bool) *unstoppableWork {
 	}
 	program := strings.TrimSuffix(filepath.Base(command[0]), ".exe")
 	options, operands := splitOptions(program, command[1:])
-	switch {
-	case program == "sudo" && len(operands) > 0 && !privileged:
+	if program == "sudo" && len(operands) > 0 && !privileged {
 		return &unstoppableWork{"sudo starts work as another user, which sidelock cannot stop", "sudo HOLD -- CMD"}
-	case program == "sudo":
-		return findUnstoppableWork(slices.DeleteFunc(slices.Clone(operands), envAssignmentPattern.MatchString), privileged)
-	case program == "systemd-run" && slices.Contains(options, "--scope"): // it replaces itself with the command
-		return findUnstoppableWork(operands, privileged)
+	}
+	if wrapped := unwrapCommand(program, options, operands); wrapped != nil {
+		return findUnstoppableWork(wrapped, privileged)
 	}
 	for name := program; ; {
 		if safeForm, ok := remoteWorkCommands[commandAliases.Replace(name)]; ok {
@@ -90,28 +68,6 @@ func findUnstoppableWork(command []string, privileged bool) *unstoppableWork {
 		name += " " + operands[0]
 		_, operands = splitOptions(operands[0], operands[1:])
 	}
-}
-
-// splitOptions separates the leading options of a program or subcommand from its other arguments. It assumes that an
-// option takes a value unless it is in [switches] or another option follows it.
-func splitOptions(name string, args []string) (options, operands []string) {
-	letters, long, _ := strings.Cut(switches[name], " ")
-	needsValue := false
-	for i, arg := range args {
-		switch {
-		case arg == "--":
-			return args[:i], args[i+1:]
-		case strings.HasPrefix(arg, "--"):
-			needsValue = !strings.Contains(arg, "=") && !slices.Contains(strings.Fields(long), arg)
-		case strings.HasPrefix(arg, "-"):
-			needsValue = len(strings.TrimLeft(arg[1:], letters)) == 1 // a longer rest includes the value
-		case needsValue:
-			needsValue = false
-		default:
-			return args[:i], args[i:]
-		}
-	}
-	return args, nil
 }
 
 // unhandledWork returns the work that would continue after a loss, or nil if none is known or there is a hook.

@@ -61,8 +61,61 @@ func TestFindUnstoppableWork_RecognizesOnlyCommandsThatStartWork(t *testing.T) {
 	}
 }
 
+// The arguments of each command are separated by commas.
+func TestFindUnstoppableWork_BehindWrapper_IsFound(t *testing.T) {
+	for command, want := range map[string]bool{
+		"env,A=1,docker,run,report":                      true,
+		"/usr/bin/env,-i,-u,HOME,--chdir=/,-,A=1,ssh,db": true,
+		"nice,ssh,db":                                       true,
+		"nice,-n,5,ssh,db":                                  true,
+		"nice,-n,-5,ssh,db":                                 true,
+		"nice,-5,ssh,db":                                    true,
+		"nohup,docker,run,report":                           true,
+		"timeout,1h,docker,run,report":                      true,
+		"timeout,-k,5,-sINT,--foreground,1h,ssh,db":         true,
+		"flock,-n,/run/lock,ssh,db":                         true,
+		"flock,-xw,10,/run/lock,ssh,db":                     true,
+		"flock,--nb,/run/lock,-c,ssh db":                    true,
+		"sh,-c,exec docker run --rm report":                 true,
+		"/bin/sh,-ec,A='1 2' ssh db;":                       true,
+		"sh,-o,errexit,-c,ssh db,name,argument":             true,
+		"sh,-c,docker run report >>/var/log/report 2>&1":    true,
+		"sh,-c,2>/dev/null < input \\\n 'ssh' db\n":         true,
+		`sh,-c,ssh db "a; b \" | c" 'd && e' f\;`:           true,
+		"sh,-c,docker run r-$(date +%F | cat) `a; b`":       true,
+		`nohup,nice,sh,-c,flock l -c 'timeout 1h "ssh" db'`: true,
+
+		"env":                            false,
+		"env,A=1":                        false,
+		"env,-u,ssh,./report":            false,
+		"timeout,1h":                     false,
+		"timeout,1h,echo,ssh,docker,run": false,
+		"flock,ssh,./report":             false,
+		"flock,9":                        false,
+		"sh,ssh":                         false,
+		"sh,-c,":                         false,
+		"sh,-c,exec":                     false,
+		"sh,-c,docker ps":                false,
+		"sh,-c,./report > ssh":           false,
+		"sh,-c,'ssh db'":                 false,
+		"sh,-c,ssh 'db":                  false,
+		"sh,-c,./report,ssh":             false,
+		"sh,-c,ssh db dump | gzip":       false,
+		"sh,-c,ssh db start && ./wait":   false,
+		"sh,-c,ssh db start; ./wait":     false,
+		"sh,-c,ssh db start\n./wait":     false,
+		"bash,-c,ssh db":                 false,
+		"ionice,ssh,db":                  false,
+	} {
+		if got := findUnstoppableWork(strings.Split(command, ","), true) != nil; got != want {
+			t.Errorf("%q: found is %v", command, got)
+		}
+	}
+}
+
 func TestFindUnstoppableWork_Unprivileged_FindsSudoWithCommand(t *testing.T) {
-	for command, want := range map[string]bool{"sudo ./report": true, "sudo -nu app ./report": true, "sudo -v": false} {
+	for command, want := range map[string]bool{"sudo ./report": true, "sudo -nu app ./report": true, "sudo -v": false,
+		"timeout 1h sudo ./report": true} {
 		if got := findUnstoppableWork(strings.Fields(command), false) != nil; got != want {
 			t.Errorf("%s: found is %v", command, got)
 		}
