@@ -13,6 +13,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/sidelock/sidelock/api/dialerr"
 )
 
 // dialedConn is a connection that only records the address that it leads to.
@@ -108,8 +110,39 @@ func TestDial_AllAddressesFail_ReturnsCause(t *testing.T) {
 		return nil, &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
 	}
 	_, err := lb.dial(t.Context(), "tcp", "locks.example.com:1")
-	if !errors.Is(err, syscall.ECONNREFUSED) || !isDialError(err) {
+	if !errors.Is(err, syscall.ECONNREFUSED) || !dialerr.Is(err) {
 		t.Error(err)
+	}
+}
+
+// A firewall may drop DNS queries. The request then times out before the lookup does.
+func TestRequest_DNSServerIsSilent_FailsWithDialError(t *testing.T) {
+	for name, request := range map[string]func(context.Context, *Client) error{
+		"pipeline": func(ctx context.Context, c *Client) error { _, err := c.Lock(ctx, "a", LockOptions{}); return err },
+		"unary":    func(ctx context.Context, c *Client) error { return c.Do(ctx, http.MethodPost, "/v1/leases", nil, nil) },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var retries atomic.Int32
+			c, err := New("http://locks.example.com", WithRetryTimeout(time.Minute), WithOnRetry(func(err error) {
+				if retries.Add(1); !dialerr.Is(err) {
+					t.Errorf("%s: %v", name, err)
+				}
+			}))
+			if err != nil {
+				t.Fatal(err)
+			}
+			c.balancer.lookupHost = func(ctx context.Context, host string) ([]string, error) {
+				<-ctx.Done()
+				return nil, &net.DNSError{Name: host, IsTimeout: true}
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			if err := request(ctx, c); err == nil || retries.Load() == 0 {
+				t.Errorf("%s: got %v after %d retries", name, err, retries.Load())
+			}
+			c.Close()
+			time.Sleep(2 * time.Hour) // for the cleanup and the lookups to end
+		})
 	}
 }
 

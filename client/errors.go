@@ -7,13 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"strings"
 	"syscall"
 	"time"
 
 	"github.com/sidelock/sidelock/api"
+	"github.com/sidelock/sidelock/api/dialerr"
 )
 
 // Sentinel errors for use with errors.Is. For details, use errors.As with [*Error] or [*LostError].
@@ -249,7 +249,7 @@ func (e *unreachableError) Error() string {
 	switch {
 	case tlsErrorHint(e.err) != "":
 		msg = tlsErrorHint(e.err)
-	case isDialError(e.err):
+	case dialerr.Is(e.err):
 	case errors.Is(e.err, errNoResponse): // the sidecar may be waiting for a Raft leader
 		msg = "sidecar or cluster is unavailable"
 	case isTimeout(e.err):
@@ -258,12 +258,6 @@ func (e *unreachableError) Error() string {
 		msg = "sidecar closed the connection"
 	}
 	return fmt.Sprintf("sidelock: %s: %s: %v", e.op, msg, e.err)
-}
-
-func isDialError(err error) bool {
-	var op *net.OpError
-	var dns *net.DNSError
-	return errors.As(err, &op) && op.Op == "dial" || errors.As(err, &dns)
 }
 
 // isTimeout reports whether err was caused by a timeout.
