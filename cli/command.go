@@ -62,7 +62,7 @@ func (inv *invocation) newCommand(impl command, cmd *cobra.Command) *cobra.Comma
 		return inv.flags.Load(cmd.Flags(), inv.env)
 	}
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
-		inv.commandPath = cmd.CommandPath()
+		inv.commandPath, inv.flagSet = cmd.CommandPath(), cmd.Flags()
 		if cmd.Name() != "serve" && cmd.Name() != "doctor" { // these two print warnings in their own format
 			inv.flushWarnings()
 		}

@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"path/filepath"
 
+	"github.com/sidelock/sidelock/api/dialerr"
 	"github.com/sidelock/sidelock/cli/internal/flags"
 	"github.com/sidelock/sidelock/client/admin"
 	"github.com/sidelock/sidelock/raftnode/membership/bootstrap"
@@ -99,7 +100,7 @@ func (c *initCommand) connectToAdminSocket(inv *invocation) (stateProber, error)
 		switch {
 		case errors.Is(err, fs.ErrPermission):
 			err = permanentProbeError{errors.New(errorText(err) + adminSocketAdvice)}
-		case dialFailed(err):
+		case dialerr.Is(err):
 			err = errors.New(errorText(err) + adminSocketAdvice + "; or pass --peer")
 		}
 		return r, err
@@ -123,7 +124,7 @@ func (inv *invocation) askForDataDir(ctx context.Context, server *admin.Admin) (
 	if dir, _ := inv.findDataDir(""); !inv.flags.IsSet("server") && canDialAdminSocket(ctx, dir) {
 		return dir, nil
 	}
-	if !dialFailed(err) && !errors.Is(err, errUnresponsive) {
+	if !dialerr.Is(err) && !errors.Is(err, errUnresponsive) {
 		err = permanentProbeError{fmt.Errorf("the node at %s does not reveal its data directory: pass --data-dir or --peer",
 			inv.serverURL)}
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/api"
+	"github.com/sidelock/sidelock/api/dialerr"
 	"github.com/sidelock/sidelock/cli/internal/display"
 	"github.com/sidelock/sidelock/server/logging"
 )
@@ -103,7 +104,7 @@ func (p *progressReporter) isFailing() bool {
 // aborted, because that sidecar is presumably just restarting.
 func (p *progressReporter) reportFailure(err error) {
 	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
-	kind := failureKind{code: errorCode(err), connected: !dialFailed(err), untrusted: untrusted}
+	kind := failureKind{code: errorCode(err), connected: !dialerr.Is(err), untrusted: untrusted}
 	report := p.shouldReport(kind)
 	p.mu.Lock()
 	deadline := p.waitDeadlineText

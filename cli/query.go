@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/api"
+	"github.com/sidelock/sidelock/api/dialerr"
 	"github.com/sidelock/sidelock/cli/internal/display"
 	"github.com/sidelock/sidelock/client"
 	"github.com/sidelock/sidelock/client/admin"
@@ -93,7 +94,7 @@ func readLocal[T any](ctx context.Context, inv *invocation, request func(context
 	for attempts := 1; ; attempts++ {
 		reqCtx, cancel := context.WithTimeout(ctx, inv.host.timeout(localReadTimeout))
 		response, err := request(reqCtx)
-		timedOut := err != nil && reqCtx.Err() != nil && ctx.Err() == nil && !dialFailed(err)
+		timedOut := err != nil && reqCtx.Err() != nil && ctx.Err() == nil && !dialerr.Is(err)
 		cancel()
 		if !timedOut {
 			return response, err

@@ -21,6 +21,23 @@ func parseCronJobPod(host string) (cronJob string, scheduledAt time.Time) {
 	return match[1], time.Unix(minutes*60, 0)
 }
 
+// maxClockLag is how far the time in a pod's name may be ahead of the clock. Beyond that, the digits probably mean something
+// else.
+const maxClockLag = time.Hour
+
+// startTime returns the time that decides the round. In the pod of a CronJob, that is not before the scheduled time, because
+// a machine whose clock lags the control plane's would otherwise choose the previous round, and find it done.
+func (r *runCommand) startTime(inv *invocation) time.Time {
+	now := time.Now()
+	host, _ := inv.host.hostname() // an unknown name has no time
+	for _, pod := range []string{host, hostOfOwner(r.Owner)} {
+		if _, scheduledAt := parseCronJobPod(pod); scheduledAt.After(now) && scheduledAt.Sub(now) < maxClockLag {
+			return scheduledAt
+		}
+	}
+	return now
+}
+
 // isRepeatedByCronJob reports whether two hosts are pods that one CronJob has scheduled for successive times within
 // the round, which shows that it has another schedule than --once-per. The cluster detects such a repeat only if the
 // host name stays the same.

@@ -64,3 +64,34 @@ func TestRunOncePer_CronJobStartsRoundAgain_Conflicts(t *testing.T) {
 		})
 	}
 }
+
+func TestRunOncePer_ClockLagsCronJob_UsesTimeOfPod(t *testing.T) {
+	for _, c := range []struct {
+		lag              time.Duration
+		inOwner          bool
+		round, nextRunIn string
+	}{
+		{lag: time.Minute, round: "2000-01-02T00:00", nextRunIn: "24h0m0s"},
+		{lag: time.Minute, inOwner: true, round: "2000-01-02T00:00", nextRunIn: "24h0m0s"},
+		{lag: time.Hour - time.Second, round: "2000-01-02T00:00", nextRunIn: "24h0m0s"},
+		{lag: time.Hour, round: "2000-01-01T00:00", nextRunIn: "1h0m0s"},
+		{lag: -time.Hour, round: "2000-01-02T00:00", nextRunIn: "23h0m0s"},
+	} {
+		simulate(t, func(t *testing.T, s *fakeSidecar) {
+			due := time.Now().Add(24 * time.Hour) // the fake clock starts at midnight
+			time.Sleep(time.Until(due) - c.lag)
+			pod, owner := cronJobPod("nightly", due, "m4wq9"), "web:1"
+			if c.inOwner {
+				pod, owner = "web", pod+":1"
+			}
+			s.host.hostname = func() (string, error) { return pod, nil }
+			wantExit := s.start(t, "run", "nightly", "--once-per", "CRON_TZ=UTC @daily", "--owner", owner, "--", "sh", "-c", ":")
+			h := s.nextStream(t)
+			if h.form.Get("round") != c.round || h.form.Get("next_run_in") != c.nextRunIn {
+				t.Errorf("%+v: asked for %v", c, h.form)
+			}
+			h.send(`{"code":"round_done","title":"Round done","status":409}`)
+			wantExit(ExitOK)
+		})
+	}
+}

@@ -426,18 +426,28 @@ func TestRun_ScriptWithoutShebang_RunsUnderShell(t *testing.T) {
 	p.wantExit(7)
 }
 
+func TestRun_CarriageReturnThatInterpreterAccepts_Runs(t *testing.T) {
+	t.Parallel()
+	s := newFakeSidecar(t)
+	grantEverything(t, s)
+	startSidelock(t, s, nightlyArgs("--", writeProgram(t, 0o700, "#!/bin/echo -w\r\n"))...).wantExit(ExitOK)
+}
+
 func TestRun_InvalidCommand_FailsBeforeWaiting(t *testing.T) {
 	t.Parallel()
 	for command, want := range map[string]struct {
 		code int
 		says string
 	}{
-		"no-such-command-here":                {ExitCommandNotFound, `command "no-such-command-here" not found in $PATH`},
-		"./no-such-command":                   {ExitCommandNotFound, `"./no-such-command" does not exist`},
-		"cd / && ls":                          {ExitCommandNotFound, `-- sh -c 'cd / && ls'`},
-		writeProgram(t, 0o600, "#!/bin/sh\n"): {ExitNotExecutable, "no permission to execute"},
-		"LANG=C":                              {ExitCommandNotFound, "-- env LANG=C …"},
-		writeProgram(t, 0o700, "\x00\x01"):    {ExitNotExecutable, "neither a script nor an executable"},
+		"no-such-command-here":                           {ExitCommandNotFound, `command "no-such-command-here" not found in $PATH`},
+		"./no-such-command":                              {ExitCommandNotFound, `"./no-such-command" does not exist`},
+		"cd / && ls":                                     {ExitCommandNotFound, `-- sh -c 'cd / && ls'`},
+		writeProgram(t, 0o600, "#!/bin/sh\n"):            {ExitNotExecutable, "no permission to execute"},
+		writeProgram(t, 0o700, "#!/bin/sh\r\n"):          {ExitCommandNotFound, "has CR LF line ends"},
+		writeProgram(t, 0o700, "#! /usr/bin/env sh\r\n"): {ExitCommandNotFound, "has CR LF line ends"},
+		"true\r":                           {ExitCommandNotFound, "CR LF line ends"},
+		"LANG=C":                           {ExitCommandNotFound, "-- env LANG=C …"},
+		writeProgram(t, 0o700, "\x00\x01"): {ExitNotExecutable, "neither a script nor an executable"},
 	} {
 		s := newFakeSidecar(t)
 		p := startSidelock(t, s, "run", "nightly", "--", command)

@@ -4,6 +4,7 @@ package cli
 
 import (
 	"os"
+	"regexp"
 	"syscall"
 
 	"github.com/sidelock/sidelock/cli/internal/display"
@@ -22,7 +23,16 @@ func assignmentAdvice(assignment string) string {
 
 func shellLineAdvice(line string) string { return "use: -- sh -c " + display.ShellQuote(line) }
 
-// checkArguments accepts every command, because this system passes arguments unchanged.
-func checkArguments(process.Command) error { return nil }
+// crlfShebangPattern matches a shebang line in which a carriage return follows the name of the interpreter. After an option,
+// it may be harmless, as in "perl -w".
+var crlfShebangPattern = regexp.MustCompile(`^#![ \t]*(\S*/env[ \t]+)?\S+\r\n`)
+
+// checkCommand returns an error if the command is a script that certainly cannot start.
+func checkCommand(c process.Command) error {
+	if crlfShebangPattern.Match(c.Head()) {
+		return errCRLFScript
+	}
+	return nil
+}
 
 func stopDevNode(p *os.Process) error { return p.Signal(syscall.SIGTERM) }

@@ -22,8 +22,8 @@ func shellLineAdvice(line string) string {
 	return "put it in a batch file"
 }
 
-// checkArguments returns an error if the command would not receive its arguments unchanged.
-func checkArguments(c process.Command) error {
+// checkCommand returns an error if the command would not receive its arguments unchanged.
+func checkCommand(c process.Command) error {
 	_, err := c.BatchCommandLine()
 	return err
 }

@@ -91,6 +91,26 @@ func TestUsage_Mistake_FailsBeforeAnyRequest(t *testing.T) {
 	}
 }
 
+func TestUsage_ControlCharacters_AreEscaped(t *testing.T) {
+	for _, c := range []struct {
+		env, args []string
+		want      string
+	}{
+		{nil, []string{"status\r"}, `status\r`},
+		{nil, []string{"member", "list\r"}, `list\r`},
+		{nil, []string{"locks", "--local\r"}, `--local\r`},
+		{nil, []string{"no\x1b[2Jsuch"}, `no\x1b[2Jsuch`},
+		{[]string{"SIDELOCK_\x1b[2J=1"}, []string{"bogus"}, `SIDELOCK_\x1b[2J`},
+	} {
+		out := invoke(t, c.env, c.args...)
+		mustContain(t, out.stderr, c.want)
+		mustNotContain(t, out.stderr, "\r", "\x1b")
+		if blamed := strings.Contains(out.stderr, "CR LF"); out.code != ExitUsage || blamed != strings.HasSuffix(c.want, `\r`) {
+			t.Errorf("%q: exit code %d: %s", c.args, out.code, out.stderr)
+		}
+	}
+}
+
 func TestEnv_CommandLineOnlyFlag_IgnoresVariable(t *testing.T) {
 	out := invoke(t, []string{"SIDELOCK_PREFIX=a", "SIDELOCK_MESSAGE=x"}, "force-release")
 	if out.code != ExitUsage {
