@@ -35,11 +35,11 @@ func TestDocumentedUnits_UnderSystemd(t *testing.T) {
 	m.appendFile("/opt/hook", hookScript)
 	m.shell("chmod +x /opt/job /opt/hook")
 
-	service := codeBlock(t, "../guides/run-a-command.md", "ExecStart=sidelock run")
+	service := codeBlock(t, "../guides/run-a-command.md", "ExecStart=sidelock elect")
 	_, oneshot, _ := strings.Cut(codeBlock(t, "../guides/scheduled-jobs.md", "ExecStart=sidelock run"), ".service\n")
 	for name, unit := range map[string]string{
 		"service": service,
-		"elect":   strings.Replace(service, "sidelock run", "sidelock elect", 1),
+		"run":     strings.Replace(service, "sidelock elect", "sidelock run", 1),
 		"oneshot": oneshot,
 	} {
 		t.Run("SIGKILL/"+name, func(t *testing.T) {
