@@ -1,7 +1,7 @@
 # The image contains a single static binary. It has no shell or packages and does not run as root.
 #
 #     docker build --build-arg VERSION=v1.0.0 --build-arg COMMIT=$(git rev-parse HEAD) -t sidelock .
-#     docker run --rm sidelock                    # a single-node cluster for evaluation
+#     docker run --rm -it -p 127.0.0.1:5625-5645:5625-5645 sidelock dev    # a cluster for evaluation
 #
 # To skip the compilation, build the target "prebuilt" from a directory that contains a Linux binary and the licenses.
 # That can be this directory after `make`, or an unpacked release archive.

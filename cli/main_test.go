@@ -120,7 +120,11 @@ func newFakeHost() hostEnv {
 	}
 }
 
-// invoke runs the command line in this process, on a fake host.
+// defaultClusterState is an entry for the environment of [invoke].
+const defaultClusterState = "SIDELOCK_CLUSTER_STATE="
+
+// invoke runs the command line in this process, on a fake host. So that serve needs no flags, --cluster-state is new unless
+// env has defaultClusterState.
 func invoke(t *testing.T, env []string, args ...string) invocationResult {
 	t.Helper()
 	return invokeOnHost(t, newFakeHost(), env, args...)
@@ -135,7 +139,7 @@ func invokeOnHost(t *testing.T, host hostEnv, env []string, args ...string) invo
 			out.cfg, out.served = cfg, true
 			return nil
 		}},
-		env:    newEnvironment(append([]string{"HOME=/h"}, env...)),
+		env:    newEnvironment(append([]string{"HOME=/h", "SIDELOCK_CLUSTER_STATE=new"}, env...)),
 		host:   host,
 		stdout: &stdout, stderr: &stderr, lifecycle: new(process.Lifecycle),
 		exit: func(code int) { t.Errorf("unexpected call to exit(%d)", code) },

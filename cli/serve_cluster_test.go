@@ -51,6 +51,38 @@ func TestServe_BadClusterFlags_NamesFlag(t *testing.T) {
 	}
 }
 
+func TestServe_EmptyDataDir_CreatesClusterOnlyIfToldTo(t *testing.T) {
+	const refused, creates, awaitsInit, onlyJoins = "is refused", "creates a cluster", "waits for init", "only joins"
+	for args, want := range map[string]string{
+		"":                                 refused,
+		"--ephemeral":                      refused,
+		"--cluster-name web":               refused,
+		"--cluster-state init":             refused,
+		"--cluster-state new":              creates,
+		"--cluster-state existing":         onlyJoins,
+		"--bootstrap-expect 1":             awaitsInit,
+		"--bootstrap-expect 1 --ephemeral": creates,
+		"--bootstrap-expect 3 --join 127.0.0.1:1":                     awaitsInit,
+		"--bootstrap-expect 3 --join 127.0.0.1:1 --cluster-state new": creates,
+	} {
+		// The empty variables are those of a template without values.
+		env := []string{defaultClusterState, "SIDELOCK_JOIN=", "SIDELOCK_BOOTSTRAP_EXPECT=", "KUBERNETES_SERVICE_HOST=10.96.0.1"}
+		out, got := invoke(t, env, strings.Fields("serve "+args)...), creates
+		switch {
+		case out.code == ExitUsage && !out.served:
+			got = refused
+			mustContain(t, out.stderr, "`sidelock dev`", "--join", "--bootstrap-expect 1", "`sidelock init`")
+		case out.cfg.JoinOnly():
+			got = onlyJoins
+		case out.cfg.NeedsInit():
+			got = awaitsInit
+		}
+		if got != want {
+			t.Errorf("serve %s %s, want: %s\n%s", args, got, want, out.stderr)
+		}
+	}
+}
+
 // The addresses in a file or in SRV records are not known at startup, and on a single machine they are all loopback
 // addresses.
 func TestServe_LocalJoin_AllowsLoopbackAdvertise(t *testing.T) {

@@ -44,7 +44,7 @@ cp "$archive" "$tmpdir/root/sidelock.tar.gz"
 [ "$(id -u)" = 0 ] && as_root=() || as_root=(unshare --map-root-user)
 "${as_root[@]}" chroot "$tmpdir/root" /busybox sh -c '
   /busybox tar -xzf sidelock.tar.gz && cd sidelock_* &&
-  exec ./sidelock serve --bootstrap-expect 1 --api-addr 127.0.0.1:15625 --peer-addr 127.0.0.1:15626' >"$tmpdir/log" 2>&1 &
+  exec ./sidelock serve --cluster-state new --api-addr 127.0.0.1:15625 --peer-addr 127.0.0.1:15626' >"$tmpdir/log" 2>&1 &
 acquire_lock
 stop_server
 

@@ -39,7 +39,7 @@ func newBootstrapper(c *Config, p bootstrap.Prober) (*bootstrap.Bootstrapper, er
 		StabilityWindow:      2 * c.PeerPort.WithRTTAllowance(fastDiscoveryInterval),
 		Logger:               c.Log,
 	}
-	if c.BootstrapImmediately && !cfg.JoinOnly { // the window also paces the probes of a node that waits
+	if c.BootstrapImmediately && !cfg.JoinOnly && !cfg.NeedsInit { // the window also paces the probes of a node that waits
 		cfg.StabilityWindow = immediateBootstrapStabilityWindow
 	}
 	return bootstrap.New(cfg, bootstrapStore{c}, p)

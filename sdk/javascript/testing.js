@@ -62,8 +62,8 @@ async function startSidecar(t) {
   const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith("SIDELOCK_")));
   const parent = Buffer.byteLength(os.tmpdir()) <= MAX_TMPDIR_BYTES ? os.tmpdir() : "/tmp";
   const directory = fs.mkdtempSync(path.resolve(parent, "sidelock-"));
-  const command = [binary, "serve", "--node=test", "--bootstrap-expect=1", `--data-dir=${directory}`,
-    "--api-addr=127.0.0.1:0", "--peer-addr=127.0.0.1:0", "--log-format=json"];
+  const command = [binary, "serve", "--node=test", "--bootstrap-expect=1", "--cluster-state=new",
+    `--data-dir=${directory}`, "--api-addr=127.0.0.1:0", "--peer-addr=127.0.0.1:0", "--log-format=json"];
   const options = { env, stdio: ["pipe", "ignore", "pipe"], detached: true };
   const child = spawn("/bin/sh", ["-c", SUPERVISOR_SCRIPT, directory, ...command], options);
   const exited = new Promise((resolve) => child.on("exit", resolve).on("error", resolve));

@@ -157,12 +157,12 @@ func TestDocker_PrebuiltWithoutBinary_FailsToBuild(t *testing.T) {
 func testSingleNode(t *testing.T) {
 	t.Parallel()
 	volume := createVolume(t)
-	start := func() string {
+	start := func(health string) string {
 		id := mustRun(t, "docker", "run", "--detach", "--network", "none", "--read-only", "--cap-drop", "ALL", "--security-opt",
 			"no-new-privileges", "--volume", volume+":/data", "--env", "SIDELOCK_BOOTSTRAP_EXPECT=1",
 			"--health-interval", "1s", image)
 		t.Cleanup(func() { mustRun(t, "docker", "rm", "--force", id) })
-		awaitHealth(t, id, healthy)
+		awaitHealth(t, id, health)
 		return id
 	}
 	stop := func(id string) {
@@ -171,7 +171,12 @@ func testSingleNode(t *testing.T) {
 			t.Errorf("exit code = %s, want 0:\n%s", code, mustRun(t, "docker", "logs", id))
 		}
 	}
-	first := start()
+	if _, err := runCommand(t, "", nil, "docker", "run", "--rm", "--network", "none", image); !strings.Contains(fmt.Sprint(err), "sidelock dev") {
+		t.Errorf("without settings, the image exits with: %v", err)
+	}
+	first := start("sidelock init")
+	mustRun(t, "docker", "exec", first, "/sidelock", "init")
+	awaitHealth(t, first, healthy)
 	mustRun(t, "docker", "exec", first, "/sidelock", "run", "nightly", "--", "/sidelock", "version")
 	for line := range strings.Lines(mustRun(t, "docker", "exec", first, "/sidelock", "doctor")) {
 		// Tolerate a disk warning, because the disk may be busy.
@@ -180,7 +185,7 @@ func testSingleNode(t *testing.T) {
 		}
 	}
 	stop(first)
-	second := start()
+	second := start(healthy)
 	if out := mustRun(t, "docker", "exec", second, "/sidelock", "show", "nightly"); !strings.Contains(out, "released") {
 		t.Errorf("a new container on the volume knows %q", out)
 	}
@@ -401,6 +406,9 @@ func testScale(t *testing.T) {
 	})
 	if after := leader(); after != before {
 		t.Errorf("the leader with token %s lost its election when the sidecar was replaced: now %s", before, after)
+	}
+	if permit := p.mustCompose("run", "--rm", "--no-deps", "-T", "ready", "cat", "/secret/init-permit"); strings.Contains(permit, "Z") {
+		t.Errorf("the permit is still %s, so a lost volume would create another cluster", permit)
 	}
 }
 

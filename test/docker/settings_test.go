@@ -77,7 +77,7 @@ func curlBeside(t *testing.T, id string, args ...string) string {
 func testConfigFile(t *testing.T) {
 	t.Parallel()
 	volume := t.TempDir()
-	file := mountFile(t, "/sidelock.yaml", "data-dir: /var/lib/sidelock/node\nops-addr: :9627\nbootstrap-expect: 1\n", 0o644)
+	file := mountFile(t, "/sidelock.yaml", "data-dir: /var/lib/sidelock/node\nops-addr: :9627\ncluster-state: new\n", 0o644)
 	for i, want := range []string{`"state":"held"`, `"code":"lock_held"`} {
 		id := startContainer(t, "--network", "none", "--user", fmt.Sprint(os.Getuid()), "--volume", volume+":/var/lib/sidelock",
 			file, "--env", "SIDELOCK_CONFIG=/sidelock.yaml", image)
@@ -99,7 +99,7 @@ func testDerivedImage(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	for name, content := range map[string]string{
-		"sidelock.yaml": "data-dir: /data/own\nbootstrap-expect: 1\n",
+		"sidelock.yaml": "data-dir: /data/own\ncluster-state: new\n",
 		"Dockerfile":    "FROM " + image + "\nCOPY --chown=65532 sidelock.yaml /\n" + `CMD ["serve", "--config", "/sidelock.yaml"]`,
 	} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o644); err != nil {
@@ -136,12 +136,12 @@ var neverReady = []string{"--api-addr=127.0.0.1:7625", "--peer-addr=127.0.0.1:76
 // testHealthCheck runs three nodes in one network namespace. Each container must report the state of its own node.
 func testHealthCheck(t *testing.T) {
 	t.Parallel()
-	first := startContainer(t, "--network", "none", image)
+	first := startContainer(t, "--network", "none", image, "serve", "--cluster-state=new")
 	awaitHealth(t, first, healthy)
 	network := "--network=container:" + first
 	waiting := startContainer(t, append([]string{network, "--env=SIDELOCK_SERVER=localhost:5625", image, "serve"}, neverReady...)...)
 	moved := startContainer(t, network, "--env=SIDELOCK_SERVER=https://localhost:1", "--env=SIDELOCK_API_CA=/nonexistent", image,
-		"serve", "--api-addr=127.0.0.1:9625", "--peer-addr=127.0.0.1:9626", "--ops-addr=:9627")
+		"serve", "--cluster-state=new", "--api-addr=127.0.0.1:9625", "--peer-addr=127.0.0.1:9626", "--ops-addr=:9627")
 	awaitHealth(t, waiting, "not_ready")
 	awaitHealth(t, moved, healthy)
 	wantNoFailedRequests(t, first, "localhost:5627")
@@ -150,7 +150,7 @@ func testHealthCheck(t *testing.T) {
 // testSharedVolume gives a node its data directory by flag, on a volume whose default directory has another node.
 func testSharedVolume(t *testing.T) {
 	t.Parallel()
-	common := []string{"--network=none", "--volume=" + createVolume(t) + ":/data", image, "serve"}
+	common := []string{"--network=none", "--volume=" + createVolume(t) + ":/data", image, "serve", "--cluster-state=new"}
 	awaitHealth(t, startContainer(t, common...), healthy)
 	second := startContainer(t, slices.Concat(common, neverReady, []string{"--data-dir=/data/second"})...)
 	awaitHealth(t, second, "belongs to a node in another container")
@@ -163,7 +163,8 @@ func testPermissionDenied(t *testing.T) {
 	if err := os.Chmod(readOnlyDir, 0o555); err != nil {
 		t.Fatal(err)
 	}
-	common := []string{"run", "--rm", "--network=none", mountFile(t, "/private", "", 0), "--volume=" + readOnlyDir + ":/mnt", image, "serve"}
+	common := []string{"run", "--rm", "--network=none", mountFile(t, "/private", "", 0), "--volume=" + readOnlyDir + ":/mnt", image,
+		"serve", "--cluster-state=new"}
 	for _, flag := range []string{"--data-dir=/mnt/node", "--peer-secret-file=/private", "--config=/private", "--api-auth-file=/private",
 		"--audit-log=/mnt/audit.log", "--api-socket=/mnt/api.sock"} {
 		_, err := runCommand(t, "", nil, "docker", append(common, flag)...)

@@ -29,7 +29,7 @@ func TestDocumentedUnits_UnderSystemd(t *testing.T) {
 	testenv.Require(t, "docker", "mmdebstrap", "apt-get")
 	m := startMachine(t, buildSystemdImage(t), buildPackages(t, "v1.0.0"))
 	m.shell(`apt-get install -y /dist/*1.0.0*.deb
-		systemd-run sidelock serve --data-dir /srv/node --bootstrap-expect 1`)
+		systemd-run sidelock serve --data-dir /srv/node --bootstrap-expect 1 --cluster-state new`)
 	m.await("curl -f localhost:5625/readyz")
 	m.appendFile("/opt/job", jobScript)
 	m.appendFile("/opt/hook", hookScript)

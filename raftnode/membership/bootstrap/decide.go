@@ -288,6 +288,8 @@ func (o *observations) joinOnlyWaitReason() string {
 	switch awaitsInit := o.anyNodeAwaitsInit(); {
 	case awaitsInit && others == 0 && problems != "": // more likely a mistake in this node's settings
 		return found + "; " + initAdvice
+	case awaitsInit && others == 0:
+		return initAdvice
 	case awaitsInit:
 		return initAdvice + " (" + found + ")"
 	case o.self.GivesInit:

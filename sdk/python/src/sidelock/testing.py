@@ -49,7 +49,8 @@ class Sidecar:
         self._last_line = "it logged nothing"
         self._process = subprocess.Popen(
             ["/bin/sh", "-c", _SUPERVISOR, directory, binary, "serve", "--node=test", "--bootstrap-expect=1",
-             f"--data-dir={directory}", "--api-addr=127.0.0.1:0", "--peer-addr=127.0.0.1:0", "--log-format=json"],
+             "--cluster-state=new", f"--data-dir={directory}", "--api-addr=127.0.0.1:0", "--peer-addr=127.0.0.1:0",
+             "--log-format=json"],
             env={key: value for key, value in os.environ.items() if not key.startswith("SIDELOCK_")},
             stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, start_new_session=True,
         )

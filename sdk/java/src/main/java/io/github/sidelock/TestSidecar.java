@@ -43,8 +43,8 @@ public final class TestSidecar implements AutoCloseable {
         boolean fits = tmpdir.toString().getBytes(UTF_8).length <= MAX_TMPDIR_BYTES;
         directory = Files.createTempDirectory(fits ? tmpdir : Path.of("/tmp"), "sidelock-");
         var command = new ProcessBuilder("/bin/sh", "-c", SUPERVISOR_SCRIPT, directory.toString(),
-            binary, "serve", "--node=test", "--bootstrap-expect=1", "--data-dir=" + directory,
-            "--api-addr=127.0.0.1:0", "--peer-addr=127.0.0.1:0", "--log-format=json");
+            binary, "serve", "--node=test", "--bootstrap-expect=1", "--cluster-state=new",
+            "--data-dir=" + directory, "--api-addr=127.0.0.1:0", "--peer-addr=127.0.0.1:0", "--log-format=json");
         command.environment().keySet().removeIf(name -> name.startsWith("SIDELOCK_"));
         try {
             supervisor = command.redirectOutput(ProcessBuilder.Redirect.DISCARD).start();
