@@ -40,18 +40,24 @@ func withInitEndpoint(next http.Handler, probeNode probeFunc) http.Handler {
 	})
 }
 
-// followInitPermit gives the permission while the file permits it. It returns when ctx is done or the node has found a
-// cluster, so that a process uses the file only once.
-func followInitPermit(ctx context.Context, file string, probeNode probeFunc, log *slog.Logger) {
+// permitFollower is the part of [raftnode.Node] that followInitPermit uses.
+type permitFollower interface {
+	Probe(init bool) probe.Report
+	SetPermitExpiry(time.Time)
+}
+
+// followInitPermit passes the time in the file on to the node. It returns when ctx is done or the node has found a cluster,
+// so that a process uses the file only once.
+func followInitPermit(ctx context.Context, file string, node permitFollower, log *slog.Logger) {
 	ticker := time.NewTicker(initPermitPollInterval)
 	defer ticker.Stop()
-	for logged := ""; probeNode(false).ClusterID == ""; {
-		permitted, err := readInitPermit(file, time.Now())
+	for logged := ""; node.Probe(false).ClusterID == ""; {
+		expiresAt, err := readInitPermit(file, time.Now())
 		if err != nil && err.Error() != logged {
 			logged = err.Error()
 			log.Warn("ignoring --init-permit-file", "file", file, "err", err)
 		}
-		probeNode(permitted)
+		node.SetPermitExpiry(expiresAt)
 		select {
 		case <-ctx.Done():
 			return
@@ -60,22 +66,23 @@ func followInitPermit(ctx context.Context, file string, probeNode probeFunc, log
 	}
 }
 
-// readInitPermit reports whether the file permits a new cluster now. A missing or empty file is no error.
-func readInitPermit(file string, now time.Time) (permitted bool, err error) {
+// readInitPermit returns the time until which the file permits a new cluster. It is zero for a missing or empty file, and
+// after an error.
+func readInitPermit(file string, now time.Time) (time.Time, error) {
 	content, err := reload.ReadFile(file)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return false, err
+		return time.Time{}, err
 	}
 	text := strings.TrimSpace(string(content))
 	if text == "" {
-		return false, nil
+		return time.Time{}, nil
 	}
 	until, err := time.Parse(time.RFC3339, text)
 	switch {
 	case err != nil: // the error would quote the file, which may be a secret that was named by mistake
-		return false, errors.New("the file must hold only a time, such as 2027-01-05T14:30:00Z")
+		return time.Time{}, errors.New("the file must hold only a time, such as 2027-01-05T14:30:00Z")
 	case until.Sub(now) > maxInitPermitDuration:
-		return false, fmt.Errorf("%s is more than an hour ahead of this machine's clock", text)
+		return time.Time{}, fmt.Errorf("%s is more than an hour ahead of this machine's clock", text)
 	}
-	return until.After(now), nil
+	return until, nil
 }

@@ -15,8 +15,8 @@ import (
 func TestReadInitPermit_PermitsOnlyUntilNearTime(t *testing.T) {
 	now := time.Date(2027, 1, 5, 14, 0, 0, 0, time.UTC)
 	file := filepath.Join(t.TempDir(), "permit")
-	if permitted, err := readInitPermit(file, now); permitted || err != nil {
-		t.Errorf("a missing file: %v, %v", permitted, err)
+	if until, err := readInitPermit(file, now); !until.IsZero() || err != nil {
+		t.Errorf("a missing file: %v, %v", until, err)
 	}
 	for content, want := range map[string]struct {
 		permitted bool
@@ -32,7 +32,8 @@ func TestReadInitPermit_PermitsOnlyUntilNearTime(t *testing.T) {
 		if err := os.WriteFile(file, []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		permitted, err := readInitPermit(file, now)
+		until, err := readInitPermit(file, now)
+		permitted := until.After(now)
 		if permitted != want.permitted || (err != nil) != (want.err != "") ||
 			err != nil && (!strings.Contains(err.Error(), want.err) || strings.Contains(err.Error(), "hunter2")) {
 			t.Errorf("%q: %v, %v; want %+v", content, permitted, err, want)
@@ -46,18 +47,26 @@ func TestFollowInitPermit_NodeFindsCluster_StopsForGood(t *testing.T) {
 		if err := os.WriteFile(file, []byte(time.Now().Add(time.Minute).Format(time.RFC3339)), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		permits := 0
-		followInitPermit(t.Context(), file, func(init bool) (r probe.Report) {
-			if init {
-				permits++
-			}
-			if permits == 3 {
-				r.ClusterID = "c_1"
-			}
-			return r
-		}, slog.New(slog.DiscardHandler))
-		if permits != 3 {
-			t.Errorf("gave the permission %d times, want 3", permits)
+		node := &fakeFollower{}
+		followInitPermit(t.Context(), file, node, slog.New(slog.DiscardHandler))
+		if node.permits != 3 {
+			t.Errorf("gave the permission %d times, want 3", node.permits)
 		}
 	})
+}
+
+// fakeFollower finds a cluster after its third permit.
+type fakeFollower struct{ permits int }
+
+func (f *fakeFollower) SetPermitExpiry(at time.Time) {
+	if at.After(time.Now()) {
+		f.permits++
+	}
+}
+
+func (f *fakeFollower) Probe(bool) (r probe.Report) {
+	if f.permits == 3 {
+		r.ClusterID = "c_1"
+	}
+	return r
 }

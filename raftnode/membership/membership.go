@@ -138,6 +138,14 @@ func (m *Manager) Probe(init bool) probe.Report {
 	return m.discovery.handleProbe(bootstrap.Status{GivesInit: init})
 }
 
+// SetPermitExpiry implements raftnode.Node.SetPermitExpiry.
+func (m *Manager) SetPermitExpiry(at time.Time) { m.bootstrapper.SetPermitExpiry(at) }
+
+// HadPermitAt reports whether --init-permit-file may have permitted a bootstrap that ended at the given time.
+func (m *Manager) HadPermitAt(t time.Time) bool {
+	return m.bootstrapper.PermitExpiry().Add(2 * bootstrap.InitTTL).After(t) // the nodes pass the permission on
+}
+
 // Manager provides the replica's hooks.
 var _ replica.Hooks = (*Manager)(nil)
 

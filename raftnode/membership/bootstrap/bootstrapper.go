@@ -88,15 +88,16 @@ type Bootstrapper struct {
 	pacerOverdue     bool   // the last wait for the pacer timed out; used only by Run
 	probedLargeUnion bool   // the last round covered more than SmallUnionSize addresses; used only by Run
 
-	mu            sync.Mutex
-	status        Status                   // without the address lists and members, which are filled in on demand
-	addrs         addressSet               // where to look for peers
-	endpoints     map[string]peer.Endpoint // latest name and address, by node ID
-	lastAgreement addressAgreement         // as of the last round of probes
-	pacing        pacingState              // reset at the start of each round
-	permission    permission               // to create a cluster
-	waitReason    string                   // why there is no cluster yet
-	allFresh      bool                     // see FoundOnlyFreshNodes
+	mu              sync.Mutex
+	status          Status                   // without the address lists and members, which are filled in on demand
+	addrs           addressSet               // where to look for peers
+	endpoints       map[string]peer.Endpoint // latest name and address, by node ID
+	lastAgreement   addressAgreement         // as of the last round of probes
+	pacing          pacingState              // reset at the start of each round
+	permission      permission               // to create a cluster
+	permitExpiresAt time.Time                // see SetPermitExpiry
+	waitReason      string                   // why there is no cluster yet
+	allFresh        bool                     // see FoundOnlyFreshNodes
 }
 
 // Result describes the cluster that Run bootstrapped or discovered.
@@ -357,6 +358,7 @@ func (b *Bootstrapper) decideNextAction(probes map[string]probeResult) (action, 
 		lastAgreement:   b.lastAgreement,
 		stabilityWindow: b.cfg.StabilityWindow,
 		defersToInit:    b.cfg.DefersToInit,
+		permitExpiresAt: b.permitExpiresAt,
 		now:             time.Now(),
 	}
 	s, err := obs.nextAction()

@@ -20,6 +20,7 @@ type observations struct {
 	lastAgreement   addressAgreement         // from the previous round
 	stabilityWindow time.Duration            // how long an agreement must remain unchanged
 	defersToInit    bool                     // see Config.DefersToInit
+	permitExpiresAt time.Time                // see Bootstrapper.SetPermitExpiry
 	now             time.Time
 
 	respondedNodes map[string]Status // by node ID, including this node; set by classifyProbeResults
@@ -141,7 +142,7 @@ func (o *observations) decideBeforePromise() (action, error) {
 			formatPromise(*bound.Promise))}, nil
 	}
 	if o.self.JoinOnly || o.defersToInit && bound == nil && o.anyNodeAwaitsInit() {
-		return action{waitReason: o.joinOnlyWaitReason()}, nil
+		return action{waitReason: o.joinOnlyWaitReason() + o.describeExpiredPermit()}, nil
 	}
 	if bound != nil && o.probedAllAddresses() && o.canAdoptPromise(*bound.Promise) {
 		return action{promiseToSave: bound.Promise}, nil

@@ -38,6 +38,32 @@ func (b *Bootstrapper) Init() {
 	b.permission = permission{givenUntil: until, heldUntil: until}
 }
 
+// SetPermitExpiry passes on the time in --init-permit-file, which is zero if there is none. Before that time, it is like
+// [Bootstrapper.Init]. Afterward, the wait reason names it.
+func (b *Bootstrapper) SetPermitExpiry(at time.Time) {
+	if isUnexpired(at) {
+		b.Init()
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.permitExpiresAt = at
+}
+
+// PermitExpiry returns the last argument of SetPermitExpiry.
+func (b *Bootstrapper) PermitExpiry() time.Time {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.permitExpiresAt
+}
+
+// describeExpiredPermit returns the end of the wait reason of a node whose permit has expired, or else "".
+func (o *observations) describeExpiredPermit() string {
+	if !o.self.AwaitsInit || o.permitExpiresAt.IsZero() || o.permitExpiresAt.After(o.now) {
+		return ""
+	}
+	return "; the permit in --init-permit-file expired at " + o.permitExpiresAt.Format(time.RFC3339)
+}
+
 // recordPermission takes the permission from another node, if that node gives it. The caller must hold b.mu.
 func (b *Bootstrapper) recordPermission(from Status) {
 	if from.GivesInit && from.ID != b.cfg.ID && b.status.ClusterID == "" {

@@ -43,7 +43,7 @@ type Input struct {
 	TargetVoters         int           // target number of voters
 	BootstrapExpect      int           // the value of --bootstrap-expect on this node
 	DataDir              string        // this node's data directory
-	SinceBootstrap       time.Duration // time since this process bootstrapped the cluster; 0 if it did not
+	SinceBootstrap       time.Duration // time since this process bootstrapped the cluster unattended; 0 if it did not
 	LimitReached         string        // the limit that blocks new leases; empty if none
 	UpgradeBlocker       string        // what the next feature level is waiting for; empty if none
 	Members              []MemberStatus
@@ -181,8 +181,7 @@ func (r *Report) describeAvailable(in Input, s *memberSummary) {
 		r.State = Healthy
 		r.Message = "healthy: " + s.describeTolerance(in.OmittedProxies)
 		// The note is omitted if there is a problem, because it would distract from it.
-		if in.SinceBootstrap > 0 && in.SinceBootstrap < newClusterWarningPeriod && in.BootstrapExpect > 1 &&
-			len(r.Problems) == 0 {
+		if in.SinceBootstrap > 0 && in.SinceBootstrap < newClusterWarningPeriod && len(r.Problems) == 0 {
 			r.Notes = append(r.Notes, fmt.Sprintf("this cluster was bootstrapped %s ago and has no earlier locks. If it replaced "+
 				"a previous cluster, check that the data disks are mounted, because the old locks may still be in use",
 				in.SinceBootstrap.Round(time.Second)))

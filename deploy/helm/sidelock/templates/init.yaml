@@ -2,6 +2,9 @@
 The record that the cluster has been initialized. Like the generated Secrets, it is a hook that is rendered only when it
 has to be written, so a rollback does not repeat it, and an uninstallation keeps it. At a first installation, it holds
 the time until which the voters may create the cluster. Argo CD would run the hook at every sync, so it gets none.
+
+No later hook withdraws the permit. Helm skips a hook only by failing the release, so one that followed a wait for the
+cluster would either fail a late installation or strand it without a permit.
 */}}
 {{- $name := include "sidelock.initRecordName" . }}
 {{- $record := lookup "v1" "ConfigMap" .Release.Namespace $name }}
