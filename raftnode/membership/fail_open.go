@@ -18,6 +18,7 @@ type probeHistory struct {
 	rejectedAt time.Time // a handshake failed because of the credentials, the cluster name or the protocol
 	clusterAt  time.Time // a node that belongs to a cluster responded
 	leaderAt   time.Time // a node that has a Raft leader responded
+	hasProbed  bool      // there has been an address to probe; a misspelled --join yields none
 	inOutage   bool      // an outage was established, and no leader has been seen since
 }
 
@@ -26,6 +27,7 @@ func (m *Manager) recordProbeResult(r probe.Result) {
 	h := &m.probes
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	h.hasProbed = true
 	switch {
 	case rejected:
 		h.rejectedAt = time.Now()
@@ -47,7 +49,7 @@ func (m *Manager) CanFailOpen() bool {
 	case isRecent(m.Self.StartedAt):
 		return false
 	case m.Self.Meta.ProxyOnly:
-		return !isRecent(h.rejectedAt)
+		return h.hasProbed && !isRecent(h.rejectedAt)
 	case !leaderless || isRecent(h.leaderAt):
 		h.inOutage = false
 	case allFresh || isRecent(h.clusterAt):
