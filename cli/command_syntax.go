@@ -58,8 +58,8 @@ func splitOptions(name string, args []string) (options, operands []string) {
 func unwrapCommand(program string, options, operands []string) []string {
 	switch {
 	case len(operands) == 0:
-	case program == "env", program == "sudo":
-		return skipAssignments(operands)
+	case program == "env", program == "sudo": // unlike a shell, they accept any name for a variable
+		return skipWhile(operands, func(word string) bool { return strings.Contains(word, "=") })
 	case program == "nice", program == "nohup",
 		program == "systemd-run" && slices.Contains(options, "--scope"): // it replaces itself with the command
 		return operands
@@ -73,8 +73,8 @@ func unwrapCommand(program string, options, operands []string) []string {
 	return nil
 }
 
-func skipAssignments(words []string) []string {
-	for len(words) > 0 && envAssignmentPattern.MatchString(words[0]) {
+func skipWhile(words []string, matches func(string) bool) []string {
+	for len(words) > 0 && matches(words[0]) {
 		words = words[1:]
 	}
 	return words
@@ -83,7 +83,7 @@ func skipAssignments(words []string) []string {
 // These are the parts of a simple command, as POSIX defines it.
 const (
 	shellQuoted      = `\\(?s:.)|'[^']*'|"(?:[^"\\]|\\(?s:.))*"`
-	shellWord        = `(?:` + shellQuoted + `|\$\([^()]*\)|` + "`[^`]*`" + `|[^\s'"\\;&|()<>])+`
+	shellWord        = `(?:` + shellQuoted + `|\$\((?:[^()]|\([^()]*\))*\)|` + "`[^`]*`" + `|[^\s'"\\;&|()<>])+`
 	shellRedirection = `\d*[<>][<>&|]?[ \t]*` + shellWord
 )
 
@@ -109,7 +109,7 @@ func parseSimpleCommand(line string) []string {
 			}))
 		}
 	}
-	if words = skipAssignments(words); len(words) > 0 && words[0] == "exec" {
+	if words = skipWhile(words, envAssignmentPattern.MatchString); len(words) > 0 && words[0] == "exec" {
 		return words[1:]
 	}
 	return words

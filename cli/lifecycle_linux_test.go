@@ -265,6 +265,22 @@ func TestElect_SIGQUITDuringFinalHook_DoesNotCampaignAgain(t *testing.T) {
 	p.wantExit(ExitOK)
 }
 
+func TestElect_SIGQUITWhileCommandIsTerminated_DoesNotCampaignAgain(t *testing.T) {
+	t.Parallel()
+	const script = `trap 'echo stopping' TERM; echo ready; until [ -e "$ALIVE.go" ]; do sleep 0.02; done`
+	s, p, h := startElect(t, killAfterArgs(longKillAfter, script)...)
+	h.grant(17)
+	p.out.await(t, "ready")
+	h.send(`{"event":"lost","reason":"force_released"}`)
+	p.out.await(t, "stopping")
+	p.deliver(syscall.SIGQUIT)
+	if err := os.WriteFile(p.fifo+".go", nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	expectResign(t, s, h)
+	p.wantExit(ExitOK)
+}
+
 // Without the resignation, the successor would have to wait for the TTL if the sidecar is on another machine.
 func TestElect_ReaderOfOutputExits_Resigns(t *testing.T) {
 	t.Parallel()

@@ -64,8 +64,10 @@ func TestFindUnstoppableWork_RecognizesOnlyCommandsThatStartWork(t *testing.T) {
 // The arguments of each command are separated by commas.
 func TestFindUnstoppableWork_BehindWrapper_IsFound(t *testing.T) {
 	for command, want := range map[string]bool{
-		"env,A=1,docker,run,report":                      true,
-		"/usr/bin/env,-i,-u,HOME,--chdir=/,-,A=1,ssh,db": true,
+		"env,A=1,docker,run,report":                         true,
+		"/usr/bin/env,-i,-u,HOME,--chdir=/,-,A=1,ssh,db":    true,
+		"env,my-var=1,ssh,db":                               true,
+		"sh,-c,ssh db $((1+1)) $(echo $(date))":             true,
 		"nice,ssh,db":                                       true,
 		"nice,-n,5,ssh,db":                                  true,
 		"nice,-n,-5,ssh,db":                                 true,

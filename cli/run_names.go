@@ -35,9 +35,10 @@ func (r *runCommand) checkSecondName(inv *invocation) error {
 		"to run it, use: %s\nif it is a lock, use: %s", r.LockNames[1], formatCommandLine(asCommand), formatCommandLine(asLock)))
 }
 
+// isProgram reports whether name is an executable, or is written as the path of one that may be missing on this machine.
 func isProgram(name string) bool {
 	_, err := exec.LookPath(name)
-	return err == nil || errors.Is(err, exec.ErrDot)
+	return err == nil || errors.Is(err, exec.ErrDot) || strings.HasPrefix(name, "./")
 }
 
 // positionalIndexes returns the indexes of the arguments that are neither flags nor their values. set must have parsed args.

@@ -445,6 +445,7 @@ func TestRun_InvalidCommand_FailsBeforeWaiting(t *testing.T) {
 		writeProgram(t, 0o600, "#!/bin/sh\n"):            {ExitNotExecutable, "no permission to execute"},
 		writeProgram(t, 0o700, "#!/bin/sh\r\n"):          {ExitCommandNotFound, "has CR LF line ends"},
 		writeProgram(t, 0o700, "#! /usr/bin/env sh\r\n"): {ExitCommandNotFound, "has CR LF line ends"},
+		writeProgram(t, 0o700, "#!/bin/sh -e\r\n"):       {ExitCommandNotFound, "has CR LF line ends"},
 		"true\r":                           {ExitCommandNotFound, "CR LF line ends"},
 		"LANG=C":                           {ExitCommandNotFound, "-- env LANG=C …"},
 		writeProgram(t, 0o700, "\x00\x01"): {ExitNotExecutable, "neither a script nor an executable"},

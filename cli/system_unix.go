@@ -23,9 +23,9 @@ func assignmentAdvice(assignment string) string {
 
 func shellLineAdvice(line string) string { return "use: -- sh -c " + display.ShellQuote(line) }
 
-// crlfShebangPattern matches a shebang line in which a carriage return follows the name of the interpreter. After an option,
-// it may be harmless, as in "perl -w".
-var crlfShebangPattern = regexp.MustCompile(`^#![ \t]*(\S*/env[ \t]+)?\S+\r\n`)
+// crlfShebangPattern matches a shebang line in which a carriage return follows the name of the interpreter, or the
+// options of a shell. After other options, it may be harmless, as in "perl -w".
+var crlfShebangPattern = regexp.MustCompile(`^#![ \t]*((\S*/env[ \t]+)?\S+|\S*/(ba|da|k|z)?sh[ \t].*)\r\n`)
 
 // checkCommand returns an error if the command is a script that certainly cannot start.
 func checkCommand(c process.Command) error {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"runtime"
 	"strconv"
 	"sync/atomic"
 	"syscall"
@@ -93,7 +94,11 @@ func startShim(env []string, stdio Stdio) (*os.Process, *os.File, error) {
 	defer unix.Close(fds[1])
 	// The shim inherits the other end. ExtraFiles would overwrite descriptor 3, which the command may need.
 	syscall.CloseOnExec(fds[0])
-	cmd := newCmd(Command{self, []string{shimName, shimName, strconv.Itoa(fds[1])}}, env, stdio)
+	args := []string{shimName}
+	if runtime.GOOS == "linux" { // QEMU's user mode may replace argv[0]
+		args = append(args, shimName)
+	}
+	cmd := newCmd(Command{self, append(args, strconv.Itoa(fds[1]))}, env, stdio)
 	cmd.SysProcAttr = shimAttr()
 	defer catchSIGTTOU()()
 	if err := cmd.Start(); err != nil {

@@ -27,9 +27,8 @@ import (
 // The name and the messages must stay compatible: without /proc/self/exe, an upgrade can replace the executable while the
 // supervisor waits for its lock.
 
-// shimName is the process name and argv[0] of a shim. Its arguments are that name again, because QEMU's user mode may replace
-// argv[0], and the socket's descriptor. None shows the name of the program or of the command, so pkill does not kill the
-// shim along with those.
+// shimName is the process name of a shim. Its command line is that name, once or twice, and the socket's descriptor. Neither
+// shows the name of the program or of the command, so pkill does not kill the shim along with those.
 const shimName = "lock-standby"
 
 const (
