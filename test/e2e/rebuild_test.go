@@ -40,7 +40,8 @@ func TestRebuild_UnderTemporaryName_ProxiesStayReadyAndSeeOnlyRestoredData(t *te
 	g := startWaitingNodes(t, "--cluster-name", "web")
 	voters, n := slices.Clone(g.Nodes), g.Nodes[0]
 	for _, name := range testcluster.NumberedNames("p", 2) {
-		g.AddNode(name, append(testcluster.JoinArgs(voters...), "--role", "proxy", "--cluster-name", "web")...).Start()
+		g.AddNode(name, append(testcluster.JoinArgs(voters...), "--role", "proxy", "--cluster-name", "web",
+			"--log-level", "debug")...).Start()
 	}
 	proxies := g.Nodes[len(voters):]
 	wantInit(t, n, 0, "The cluster is ready", "--data-dir", n.Dir)
