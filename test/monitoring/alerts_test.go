@@ -55,7 +55,7 @@ func TestAlerts_UnjoinedNode_IsCriticalOnlyWithRoleProxy(t *testing.T) {
 	p.await(`absent(`+critical+`)`, `count(ALERTS{alertname="SidelockNodeUnavailable", severity="warning"}) == 1`)
 }
 
-func TestElectionMetric_UnlistedName_HasSeriesButNoAlert(t *testing.T) {
+func TestElectionMetric_UnlistedName_HasSeriesButNoCriticalAlert(t *testing.T) {
 	t.Parallel()
 	testenv.Require(t, "prometheus")
 	flags := []string{"--ops-addr", "127.0.0.1:0", "--peer-insecure"}
