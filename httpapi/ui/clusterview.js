@@ -34,7 +34,8 @@ export function renderMembers(ownHealth = '') {
   renderMemberRows(rows);
   setText(byID('cluster-name'), cluster.name ?? 'not set');
   setText(byID('cluster-term'), cluster.term);
-  setText(byID('cluster-log'), `committed ${cluster.commit_index}, applied here ${cluster.applied_index}`);
+  setText(byID('cluster-log'), node.role === 'proxy' ? 'none on a proxy'
+    : `committed ${cluster.commit_index}, applied here ${cluster.applied_index}`);
   // There can be hundreds of proxies, so only unreachable ones get a dot.
   renderDots(rows.filter((m) => m.role !== 'proxy' || m.health === 'unreachable').slice(0, maxDots));
   const unreachable = rows.filter((m) => m.health === 'unreachable').length;

@@ -262,7 +262,8 @@ func (d *discovery) reportJoinLookupResult(err error) {
 		return
 	}
 	d.Self.Alarms.Raise(alarm.JoinLookupFailed, "some --join addresses cannot be resolved, so the node may not find "+
-		"peers that move; its log names them. Correct --join or the DNS records")
+		"peers that move; its log names them. A name has no records while none of its nodes is running. If they are, "+
+		"correct --join or the DNS records")
 	if err.Error() != d.lastLookupErr {
 		d.lastLookupErr = err.Error()
 		d.Log.Warn("failed to resolve some --join addresses; continuing with known addresses", "err", err)

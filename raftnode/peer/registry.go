@@ -47,12 +47,13 @@ type NodeState struct {
 // that the other node reported in its last ping. Every node keeps such a connection to the Raft leader, so a new
 // leader has this information within one ping interval.
 type ForwardConn struct {
-	Meta        NodeMeta  // the node's configuration
-	OpenConns   int       // number of open connections
-	ConnectedAt time.Time // when the node connected or reconnected
-	LastPing    time.Time // when it last pinged or connected
-	LogPosition LogPosition
-	RelayName   string // name of the node that relayed its last ping; empty if direct
+	Meta         NodeMeta  // the node's configuration
+	OpenConns    int       // number of open connections
+	ConnectedAt  time.Time // when the node connected or reconnected
+	LastPing     time.Time // when it last pinged or connected
+	LogPosition  LogPosition
+	RelayName    string    // name of the node that relayed its last ping; empty if direct
+	RelayedSince time.Time // when RelayName ceased to be empty
 	NodeStatus
 
 	instanceID string // identifies the process
@@ -299,6 +300,9 @@ func (reg *Registry) RecordPing(h Hello, log LogPosition, status NodeStatus) {
 	defer reg.mu.Unlock()
 	if c := &reg.entryLocked(h.NodeID).ForwardConn; c.instanceID == h.Incarnation.InstanceID {
 		c.LastPing = time.Now()
+		if c.RelayName == "" && h.RelayName != "" {
+			c.RelayedSince = c.LastPing
+		}
 		c.RelayName = h.RelayName
 		c.LogPosition = log
 		c.NodeStatus = status

@@ -67,13 +67,16 @@ func newHandler(w io.Writer, level, format string) rateLimitedLogHandler {
 	return newRateLimitedLogHandler(slog.NewTextHandler(w, options))
 }
 
-// normalizeLogAttr drops empty strings and joins the lines of a multiline error with semicolons.
+// normalizeLogAttr drops empty strings, joins the lines of a multiline error with semicolons, and gives durations a unit,
+// which JSON would omit.
 func normalizeLogAttr(_ []string, a slog.Attr) slog.Attr {
 	switch v := a.Value.Any().(type) {
 	case string:
 		if v == "" {
 			return slog.Attr{}
 		}
+	case time.Duration:
+		a.Value = slog.StringValue(v.String())
 	case error:
 		a.Value = slog.StringValue(strings.ReplaceAll(v.Error(), "\n", "; "))
 	}

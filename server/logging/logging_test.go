@@ -45,6 +45,14 @@ func TestLog_NoisyCaller_DoesNotHideOthers(t *testing.T) {
 	}
 }
 
+func TestLog_DurationInJSON_HasUnit(t *testing.T) {
+	var out strings.Builder
+	New(&out, "info", FormatJSON).Info("waiting", "timeout", 15*time.Second)
+	if !strings.Contains(out.String(), `"timeout":"15s"`) {
+		t.Errorf("got %s", out.String())
+	}
+}
+
 func TestLog_JoinedErrors_AreOneLine(t *testing.T) {
 	for _, format := range []string{FormatText, FormatJSON} {
 		var out bytes.Buffer

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -90,6 +91,38 @@ func TestStatus_AdminSocketPathTaken_RaisesAlarmUntilRestart(t *testing.T) {
 		testcluster.Eventually(t, testenv.Timeout, "the state of the alarm", func() error {
 			if body := n.Get("/v1/cluster").RawBody; strings.Contains(body, "admin_socket_unavailable") != taken {
 				return errors.New(body)
+			}
+			return nil
+		})
+	}
+}
+
+func TestProxy_WithoutReplica_DoesNotSpeakAsOne(t *testing.T) {
+	parallel(t)
+	g := testcluster.Start(t, 3)
+	voters := slices.Clone(g.Nodes)
+	proxy := g.AddNode("proxy", append(testcluster.JoinArgs(voters...), "--role", "proxy")...)
+	proxy.Start()
+	g.AwaitReady()
+	if ran := proxy.Run("status", "--server", proxy.API); !strings.Contains(ran.Stdout, "Raft leader") || strings.Contains(ran.Stdout, "committed") {
+		t.Errorf("the status has a log position: %+v", ran)
+	}
+	if a := proxy.Get("/v1/locks/a", "consistency", "local").Want(t, 503); !strings.Contains(a.RawBody, `"retryable":false`) ||
+		a.Header.Get("Retry-After") != "" {
+		t.Errorf("a local read can be retried: %s, %v", a, a.Header)
+	}
+
+	for _, n := range voters[1:] {
+		n.Kill()
+	}
+	for _, n := range voters[1:] {
+		n.WipeDataDir()
+		n.Start()
+	}
+	for n, dir := range map[*testcluster.Node]string{proxy: "DIR", voters[0]: voters[0].Dir} {
+		testcluster.Eventually(t, testenv.Timeout, n.Name+" to advise a recovery of "+dir, func() error {
+			if ran := n.Run("status", "--server", n.API); !strings.Contains(ran.Stdout, "sidelock recover --data-dir "+dir+"`") {
+				return fmt.Errorf("%+v", ran)
 			}
 			return nil
 		})

@@ -22,10 +22,11 @@ const (
 
 // Error is a replication failure. Unless its Code is CodeOutcomeUnknown, the request had no effect.
 type Error struct {
-	Code   lease.Code
-	Detail string // human-readable description and advice
-	Err    error  // the cause, if any; never shown to clients
-	Budget string // for CodeOverloaded, the name in metrics of this node's limit; empty for those of the Raft leader
+	Code      lease.Code
+	Detail    string // human-readable description and advice
+	Err       error  // the cause, if any; never shown to clients
+	Budget    string // for CodeOverloaded, the name in metrics of this node's limit; empty for those of the Raft leader
+	Permanent bool   // no retry on this node can succeed, although the code usually means that one may
 }
 
 func (e *Error) Error() string {

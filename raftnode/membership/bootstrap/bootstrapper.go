@@ -337,7 +337,7 @@ func (b *Bootstrapper) Run(ctx context.Context) (Result, error) {
 			last = next.waitReason
 			changed = time.Now()
 		}
-		b.logWaitReason(next.waitReason)
+		b.logWaitReason(next.waitReason, probes)
 		b.waitForNextRound(ctx, time.Since(changed), firstLookup)
 	}
 }
@@ -428,14 +428,20 @@ func (b *Bootstrapper) runDiscovery(ctx context.Context, firstLookup chan<- stru
 
 const waitLogMessage = "waiting to bootstrap or join a cluster"
 
-// logWaitReason logs why the node is still waiting for a cluster, if the reason has changed. It logs at most once per
-// WaitReasonLogInterval, because the text of a network error may differ on every attempt.
-func (b *Bootstrapper) logWaitReason(reason string) {
-	if reason == b.lastLoggedReason {
+// logWaitReason logs why the node is still waiting for a cluster, if the reason has changed, and at most once per
+// WaitReasonLogInterval. The network errors of probes do not count as a change, because those of a dead address alternate.
+func (b *Bootstrapper) logWaitReason(reason string, probes map[string]probeResult) {
+	key := reason
+	for _, p := range probes {
+		if p.hasNoResponse() {
+			key = strings.ReplaceAll(key, p.err.Error(), "")
+		}
+	}
+	if key == b.lastLoggedReason {
 		return
 	}
 	if b.waitLogLimiter.Allow(waitLogMessage) {
-		b.lastLoggedReason = reason
+		b.lastLoggedReason = key
 		level := slog.LevelInfo
 		if strings.Contains(reason, initAdvice) { // only an operator can end this wait
 			level = slog.LevelWarn

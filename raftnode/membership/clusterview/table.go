@@ -320,6 +320,10 @@ func (t *Table) RejoinedWithNewID(id, name string) bool {
 	})) > 0
 }
 
+// relayGracePeriod is how long a relayed connection does not suggest a network fault. A node may take a relay while the leader
+// restarts, and tries the direct route again every five seconds.
+const relayGracePeriod = 12 * time.Second
+
 // DescribeNode returns the cluster view entry for the given node, built from what this node knows about it. The role
 // defaults to Proxy, because only the Raft configuration says which nodes are members; see DescribeMembers.
 func (t *Table) DescribeNode(id string) Node {
@@ -329,7 +333,7 @@ func (t *Table) DescribeNode(id string) Node {
 	s := t.View().Get(id)
 	s.ID = id
 	s.Role = Proxy
-	s.RelayName = ""
+	s.RelayName, s.RelayIsRecent = "", false
 	s.Health = Healthy
 	s.Incarnation = peer.Incarnation{}
 	r := t.Get(id)
@@ -343,6 +347,7 @@ func (t *Table) DescribeNode(id string) Node {
 		s.Ephemeral = r.ForwardConn.Meta.Ephemeral
 		s.MaxFeatureLevel = r.ForwardConn.Meta.FeatureLevel
 		s.RelayName = r.ForwardConn.RelayName
+		s.RelayIsRecent = s.RelayName != "" && time.Since(r.ForwardConn.RelayedSince) < relayGracePeriod
 		s.NodeStatus = r.ForwardConn.NodeStatus
 	} else if s.MaxFeatureLevel == 0 && r.HelloMeta != (peer.NodeMeta{}) {
 		// The node has not yet described itself to any leader. If it were assumed to be persistent and the whole

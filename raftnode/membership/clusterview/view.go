@@ -65,8 +65,9 @@ type Node struct {
 	Zone            string `json:"zone,omitempty"`
 	Release         string `json:"release,omitempty"`
 	Ephemeral       bool   `json:"ephemeral,omitempty"`
-	MaxFeatureLevel uint32 `json:"max_feature_level"`    // the highest feature level that it supports
-	RelayName       string `json:"relay_name,omitempty"` // name of the member that relays it to the leader; "" if direct
+	MaxFeatureLevel uint32 `json:"max_feature_level"`         // the highest feature level that it supports
+	RelayName       string `json:"relay_name,omitempty"`      // name of the member that relays it to the leader; "" if direct
+	RelayIsRecent   bool   `json:"relay_is_recent,omitempty"` // see relayGracePeriod
 
 	Health    HealthStatus `json:"health,omitempty"`
 	FlapCount int          `json:"flap_count,omitempty"` // how often it recently became unreachable; 0 unless that was frequent

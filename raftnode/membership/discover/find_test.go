@@ -176,6 +176,19 @@ func TestFind_SourceHangs_ReturnsOtherSources(t *testing.T) {
 	})
 }
 
+// On a starved machine, the caller's deadline can pass before any goroutine has run.
+func TestFind_AddressesThatNeedNoLookup_NeverTimeOut(t *testing.T) {
+	f, err := Parse([]string{"10.0.0.1:5626", "web-1:5626"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 0)
+	defer cancel()
+	if addresses, errs := f.Find(ctx); len(addresses) != 2 || len(errs) > 0 {
+		t.Errorf("got %v, %v", addresses, errs)
+	}
+}
+
 func TestFind_ContextCanceled_Returns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		gate := make(chan struct{})

@@ -26,7 +26,7 @@ func Parse(specs []string) (*Finder, error) {
 	for _, spec := range specs {
 		s, err := parseJoinEntry(spec)
 		errs = append(errs, err) // errors.Join ignores nil
-		f.sources = append(f.sources, withTimeout(spec, s))
+		f.sources = append(f.sources, s)
 	}
 	return f, errors.Join(errs...)
 }
@@ -40,7 +40,7 @@ func parseJoinEntry(spec string) (addressSource, error) {
 		if !isHostName(rest) || isIPAddress(rest) {
 			return nil, fmt.Errorf("%q must have the form srv:name, such as srv:_peer._tcp.sidelock.example", spec)
 		}
-		return srvSource(rest), nil
+		return withTimeout(spec, srvSource(rest)), nil
 	case "file":
 		if rest == "" {
 			return nil, fmt.Errorf("%q must have the form file:path", spec)
@@ -48,7 +48,7 @@ func parseJoinEntry(spec string) (addressSource, error) {
 		if err := textfile.CheckPath(rest); err != nil {
 			return nil, err
 		}
-		return fileSource(rest), nil
+		return withTimeout(spec, fileSource(rest)), nil
 	}
 	if err := validateAddress(spec); err != nil {
 		return nil, err
@@ -68,7 +68,7 @@ func parseDNSEntry(spec, rest string) (addressSource, error) {
 	case port == 0:
 		return nil, fmt.Errorf("%q: cannot dial port 0", spec)
 	}
-	return hostNameSource(name, port), nil
+	return withTimeout(spec, hostNameSource(name, port)), nil
 }
 
 // validateAddress returns an error if addr is not a host:port that can be dialed.

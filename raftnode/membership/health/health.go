@@ -37,12 +37,13 @@ type Input struct {
 	LeaderInitError      string        // why this node cannot serve as the elected Raft leader
 	OldestUncommittedAge time.Duration // on the Raft leader, age of the oldest uncommitted entry
 	LeaderName           string        // name of the Raft leader; empty if none is known
+	IsLeader             bool          // LeaderName is this node
 	LeaderReachable      bool          // this node is the Raft leader or has a route to it
 	ViewOutdated         bool          // Members comes from an earlier Raft leader
 	HasEverCaughtUp      bool          // this node has caught up at least once since it started
 	TargetVoters         int           // target number of voters
 	BootstrapExpect      int           // the value of --bootstrap-expect on this node
-	DataDir              string        // this node's data directory
+	DataDir              string        // this node's data directory; empty on a proxy, whose own says nothing about the voters'
 	SinceBootstrap       time.Duration // time since this process bootstrapped the cluster unattended; 0 if it did not
 	LimitReached         string        // the limit that blocks new leases; empty if none
 	UpgradeBlocker       string        // what the next feature level is waiting for; empty if none
@@ -100,7 +101,7 @@ func Evaluate(in Input) Report {
 		r.Problems = append(r.Problems, "if this persists, run `sidelock status` on a voter")
 	case s.failureTolerance < 0:
 		r.describeNoQuorum(in, &s)
-	case in.LeaderName == "":
+	case in.LeaderName == "", in.IsLeader && !in.LeaderReachable: // an elected node prepares its term first
 		r.Message = "interrupted: the cluster has no Raft leader"
 		r.Problems = append(r.Problems, "an election takes a second or two; retry shortly")
 	case !in.LeaderReachable:
@@ -336,7 +337,7 @@ func (s *memberSummary) describeProblems(leader string, justStarted bool) []stri
 		causes = append(causes, s.describeSplitBrain()...)
 	}
 	for _, m := range s.members {
-		if m.RelayName != "" {
+		if m.RelayName != "" && !m.RelayIsRecent {
 			causes = append(causes, fmt.Sprintf(
 				"%s reaches the Raft leader only through %s; fix the network between %s and %s",
 				m.Name, m.RelayName, m.Name, cmp.Or(leader, "the leader")))

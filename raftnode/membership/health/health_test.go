@@ -1,6 +1,7 @@
 package health
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -239,6 +240,12 @@ func TestEvaluate_Causes_IncludeRemedy(t *testing.T) {
 	}{
 		"dead":          {clusterWithLeader("n1:v", "n2:v", "n3:v!"), []string{"n3 is unreachable; check that it is running"}, nil},
 		"a broken link": {partitionedVoter, []string{"n3 reaches the Raft leader only through n2; fix the network between n3 and n1"}, nil},
+		"a relay after a restart": {modified(partitionedVoter, func(g *Input) {
+			g.Members = slices.Clone(g.Members)
+			g.Members[2].RelayIsRecent = true
+		}), nil, nil},
+		"just elected": {modified(clusterWithLeader("n1:v", "n2:v", "n3:v"), func(g *Input) { g.IsLeader, g.LeaderReachable = true, false }),
+			[]string{"an election takes a second or two"}, nil},
 		"just started": {modified(clusterWithLeader("n1:v", "n2:v!", "n3:v!"), func(g *Input) {
 			dropLeader(g)
 			g.JustStarted = true
