@@ -14,7 +14,7 @@ spec:
           containers:
             - name: nightly
               image: {{ .Values.image }}
-              command: [sidelock, run, nightly, --once-per, "CRON_TZ=Etc/UTC 30 2 * * *", --]
+              command: [sidelock, run, nightly, --once-per, "CRON_TZ=Etc/UTC 30 2 * * *", --verbose, --]
               args: [sh, -c, 'echo "token $FENCING_TOKEN"']
               securityContext: {{- toYaml .Values.securityContext | nindent 16 }}
 {{- end }}
