@@ -17,11 +17,12 @@ import (
 //
 // If all names are programs, no order of them would be accepted, so they count as locks.
 func (r *runCommand) checkSecondName(inv *invocation) error {
-	if len(r.LockNames) < 2 || !isProgram(r.LockNames[1]) {
+	// A script may be missing on this machine.
+	if len(r.LockNames) < 2 || !isProgram(r.LockNames[1]) && !strings.HasPrefix(r.LockNames[1], "./") {
 		return nil
 	}
 	other := len(r.LockNames) - 1
-	for other >= 0 && isProgram(r.LockNames[other]) {
+	for other >= 0 && (other == 1 || isProgram(r.LockNames[other])) {
 		other--
 	}
 	if other < 0 {
@@ -35,10 +36,9 @@ func (r *runCommand) checkSecondName(inv *invocation) error {
 		"to run it, use: %s\nif it is a lock, use: %s", r.LockNames[1], formatCommandLine(asCommand), formatCommandLine(asLock)))
 }
 
-// isProgram reports whether name is an executable, or is written as the path of one that may be missing on this machine.
 func isProgram(name string) bool {
 	_, err := exec.LookPath(name)
-	return err == nil || errors.Is(err, exec.ErrDot) || strings.HasPrefix(name, "./")
+	return err == nil || errors.Is(err, exec.ErrDot)
 }
 
 // positionalIndexes returns the indexes of the arguments that are neither flags nor their values. set must have parsed args.

@@ -12,6 +12,7 @@ func TestRun_SecondNameIsProgram_ShowsBothMeanings(t *testing.T) {
 		{"run cleanup env web -- rm a;b", "run cleanup -- env web -- rm 'a;b'", "run cleanup web env -- rm 'a;b'"},
 		{"run sh env web -- true", "run sh -- env web -- true", "run sh web env -- true"},
 		{"run job ./missing -- true", "run job -- ./missing -- true", "run ./missing job -- true"},
+		{"run ./job.lock env -- true", "run ./job.lock -- env -- true", "run env ./job.lock -- true"},
 		{"run job /bin/sh -- true", "run job -- /bin/sh -- true", "run /bin/sh job -- true"},
 		{"run --owner env --no-wait job --ttl=5s env --verbose web -- true",
 			"run --owner env --no-wait job --ttl=5s -- env --verbose web -- true",
