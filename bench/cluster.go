@@ -76,10 +76,10 @@ func startCluster(ctx context.Context, n int, timing string, extraFlags ...strin
 		"--cluster-name", "bench", "--bootstrap-immediately",
 		"--log-level", "warn"}
 	cl.commonFlags = append(cl.commonFlags, extraFlags...)
+	voters := strconv.Itoa(min(n, maxVoters))
+	cl.commonFlags = append(cl.commonFlags, "--bootstrap-expect", voters)
 	if n > 1 {
-		voters := strconv.Itoa(min(n, maxVoters))
-		cl.commonFlags = append(cl.commonFlags, "--bootstrap-expect", voters, "--voters", voters,
-			"--join", strings.Join(join, ","))
+		cl.commonFlags = append(cl.commonFlags, "--voters", voters, "--join", strings.Join(join, ","))
 	}
 	for i := range n {
 		if err := cl.addNode(ports[i], ports[n+i], "--peer-advertise", join[i]); err != nil {

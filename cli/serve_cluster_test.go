@@ -83,6 +83,11 @@ func TestServe_EmptyDataDir_CreatesClusterOnlyIfToldTo(t *testing.T) {
 	}
 }
 
+func TestServe_SingleNodeThatInitCannotReach_IsRefused(t *testing.T) {
+	mustRejectServe(t, []string{defaultClusterState}, []string{"--bootstrap-expect=1", "--data-dir=/" + strings.Repeat("d", 120)},
+		[]string{"--data-dir: is too long", "sidelock init"})
+}
+
 // The addresses in a file or in SRV records are not known at startup, and on a single machine they are all loopback
 // addresses.
 func TestServe_LocalJoin_AllowsLoopbackAdvertise(t *testing.T) {

@@ -1,6 +1,8 @@
 package membership
 
 import (
+	"errors"
+	"net"
 	"sync"
 	"time"
 
@@ -18,16 +20,18 @@ type probeHistory struct {
 	rejectedAt time.Time // a handshake failed because of the credentials, the cluster name or the protocol
 	clusterAt  time.Time // a node that belongs to a cluster responded
 	leaderAt   time.Time // a node that has a Raft leader responded
-	hasProbed  bool      // there has been an address to probe; a misspelled --join yields none
+	hadAddress bool      // there has been an address to probe; a misspelled --join yields none
 	inOutage   bool      // an outage was established, and no leader has been seen since
 }
 
 func (m *Manager) recordProbeResult(r probe.Result) {
-	rejected := r.Err != nil && m.PeerPort.DialStatus(r.Addr).RejectionMessage != ""
-	h := &m.probes
+	m.probes.record(r, r.Err != nil && m.PeerPort.DialStatus(r.Addr).RejectionMessage != "")
+}
+
+func (h *probeHistory) record(r probe.Result, rejected bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.hasProbed = true
+	h.hadAddress = h.hadAddress || !errors.As(r.Err, new(*net.DNSError)) // a host name in --join is looked up by the dial
 	switch {
 	case rejected:
 		h.rejectedAt = time.Now()
@@ -49,7 +53,7 @@ func (m *Manager) CanFailOpen() bool {
 	case isRecent(m.Self.StartedAt):
 		return false
 	case m.Self.Meta.ProxyOnly:
-		return h.hasProbed && !isRecent(h.rejectedAt)
+		return h.hadAddress && !isRecent(h.rejectedAt)
 	case !leaderless || isRecent(h.leaderAt):
 		h.inOutage = false
 	case allFresh || isRecent(h.clusterAt):
