@@ -53,22 +53,6 @@ var shellIdioms = []struct{ name, script, flock, run string }{
 	{"closed output", `$LOCK sh -c 'echo a' >&-; echo $?`, "1", "0"},
 }
 
-// grantEverything makes s grant every lock and confirm every release until the test ends.
-func grantEverything(t *testing.T, s *fakeSidecar) {
-	go func() {
-		for {
-			select {
-			case h := <-s.streams:
-				h.grantLock(17, longTTL, longTTL)
-			case release := <-s.deletes:
-				close(release.proceed)
-			case <-t.Context().Done():
-				return
-			}
-		}
-	}()
-}
-
 // lockWrappers holds the values of $LOCK, in a script whose first argument is the program.
 var lockWrappers = map[string]string{"flock": "flock nightly", "run": "$1 run nightly --linger=1h --ttl 1h --"}
 

@@ -46,6 +46,22 @@ func runNightly(t *testing.T, args ...string) (*fakeSidecar, *testProcess, *fake
 	return s, p, h
 }
 
+// grantEverything makes s grant every lock and confirm every release until the test ends.
+func grantEverything(t *testing.T, s *fakeSidecar) {
+	go func() {
+		for {
+			select {
+			case h := <-s.streams:
+				h.grantLock(17, longTTL, longTTL)
+			case release := <-s.deletes:
+				close(release.proceed)
+			case <-t.Context().Done():
+				return
+			}
+		}
+	}()
+}
+
 // grantBriefly grants a lock that a program with longTTL and the given --kill-after considers lost after window. It
 // then waits for cond, and returns an error if the lock may have been lost first.
 func (s *fakeStream) grantBriefly(t *testing.T, killAfter, window time.Duration, cond func() bool) error {
