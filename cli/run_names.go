@@ -17,12 +17,11 @@ import (
 //
 // If all names are programs, no order of them would be accepted, so they count as locks.
 func (r *runCommand) checkSecondName(inv *invocation) error {
-	// A script may be missing on this machine.
-	if len(r.LockNames) < 2 || !isProgram(r.LockNames[1]) && !strings.HasPrefix(r.LockNames[1], "./") {
+	if len(r.LockNames) < 2 || !isProgram(r.LockNames[1]) {
 		return nil
 	}
 	other := len(r.LockNames) - 1
-	for other >= 0 && (other == 1 || isProgram(r.LockNames[other])) {
+	for other >= 0 && isProgram(r.LockNames[other]) {
 		other--
 	}
 	if other < 0 {

@@ -11,7 +11,6 @@ func TestRun_SecondNameIsProgram_ShowsBothMeanings(t *testing.T) {
 	for _, c := range []struct{ args, asCommand, asLock string }{
 		{"run cleanup env web -- rm a;b", "run cleanup -- env web -- rm 'a;b'", "run cleanup web env -- rm 'a;b'"},
 		{"run sh env web -- true", "run sh -- env web -- true", "run sh web env -- true"},
-		{"run job ./missing -- true", "run job -- ./missing -- true", "run ./missing job -- true"},
 		{"run ./job.lock env -- true", "run ./job.lock -- env -- true", "run env ./job.lock -- true"},
 		{"run job /bin/sh -- true", "run job -- /bin/sh -- true", "run /bin/sh job -- true"},
 		{"run --owner env --no-wait job --ttl=5s env --verbose web -- true",
@@ -31,7 +30,7 @@ func TestRun_SecondNameIsProgram_ShowsBothMeanings(t *testing.T) {
 
 func TestRun_ProgramNamesInAcceptedOrder_AreLocks(t *testing.T) {
 	t.Parallel()
-	for _, names := range []string{"env job", "job web env", "env sh"} {
+	for _, names := range []string{"env job", "job web env", "env sh", "./a.lock ./b.lock"} {
 		s := newFakeSidecar(t)
 		startSidelock(t, s, strings.Fields("run "+names+" -- true")...)
 		if got := strings.Join(s.nextStream(t).form["names"], " "); got != names {
