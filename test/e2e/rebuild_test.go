@@ -18,7 +18,7 @@ import (
 // watchProxy checks until ctx is done that a proxy stays ready, never reports the checkpoint as absent, and does not grant
 // the finished round again.
 func watchProxy(ctx context.Context, t *testing.T, proxy *testcluster.Node) {
-	for ; ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
+	for tick := time.Tick(100 * time.Millisecond); ctx.Err() == nil; <-tick {
 		if a := proxy.Do(ctx, "GET", "/readyz"); a.Status == 503 {
 			t.Errorf("%s is not ready: %s", proxy.Name, a)
 			return
@@ -75,7 +75,7 @@ func TestRebuild_UnderTemporaryName_ProxiesStayReadyAndSeeOnlyRestoredData(t *te
 		n.Kill()
 	}
 
-	// A node of the new cluster first answers alone at the address of the proxies' former leader.
+	// A node of the new cluster first responds alone at the address of the proxies' former leader.
 	oldLeader.Start()
 	for _, proxy := range proxies {
 		awaitLog(t, proxy, "foreign_cluster")

@@ -31,7 +31,7 @@ func TestAllExited_StackMovesDuringCall_ReportsRunningCommand(t *testing.T) {
 	}
 	defer input.Close()
 	defer keepRunning.Close()
-	ch, err := Start(Command{self, []string{self, "-test.run=" + t.Name()}}, append(os.Environ(), asCommandVar+"=1"),
+	ch, err := new(Lifecycle).Start(Command{self, []string{self, "-test.run=" + t.Name()}}, append(os.Environ(), asCommandVar+"=1"),
 		Stdio{In: input}, Cleanup{})
 	if err != nil {
 		t.Fatal(err)
