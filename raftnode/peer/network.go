@@ -3,6 +3,7 @@ package peer
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"net/netip"
 	"sync"
@@ -91,7 +92,8 @@ func (t *TCPNetwork) Resolve(ctx context.Context, addr string) ([]string, error)
 	return t.resolve(ctx, addr, net.DefaultResolver)
 }
 
-// resolve returns the addresses of a host name. If the lookup takes longer than staleDNSFallbackDelay or finds
+// resolve returns the addresses of a host name, or a [*net.DNSError].
+// If the lookup takes longer than staleDNSFallbackDelay or finds
 // nothing, resolve returns the result of the previous lookup, if there is one. A slow lookup continues in the
 // background so that later dials can use its result.
 func (t *TCPNetwork) resolve(ctx context.Context, addr string, r discover.Resolver) ([]string, error) {
@@ -144,7 +146,7 @@ func (l *dnsLookup) run(addr string, r discover.Resolver) {
 		l.addrs = l.previousAddrs
 	}
 	if len(l.addrs) == 0 {
-		l.err = errors.Join(errs...)
+		l.err = &net.DNSError{Name: addr, Err: fmt.Sprint(errors.Join(errs...))}
 	}
 }
 

@@ -91,7 +91,7 @@ func TestResolve_SlowDNSServer_FirstDialsSucceed(t *testing.T) {
 		}
 		dials.Wait()
 		missing := &slowResolver{delay: r.delay, err: &net.DNSError{Err: "no such host", Name: "n2", IsNotFound: true}}
-		if _, err := n.resolve(timeoutContext(t, 500*time.Millisecond), "n2:5626", missing); err == nil ||
+		if _, err := n.resolve(timeoutContext(t, 500*time.Millisecond), "n2:5626", missing); !errors.As(err, new(*net.DNSError)) ||
 			!strings.Contains(err.Error(), "name does not exist") {
 			t.Error(err)
 		}
