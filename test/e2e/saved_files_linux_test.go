@@ -68,7 +68,8 @@ func TestFiles_Oversized_AreRefusedWithLimitedMemory(t *testing.T) {
 	}
 	yaml := func(text string) string { return testca.WriteFile(t, []byte(text)) }
 	addrs := testcluster.FreeAddresses(t, 2)
-	serve := "serve --data-dir " + filepath.Join(testcluster.ShortTempDir(t), "d") + " --api-addr " + addrs[0] + " --peer-addr " + addrs[1]
+	serve := "serve --cluster-state new --data-dir " + filepath.Join(testcluster.ShortTempDir(t), "d") +
+		" --api-addr " + addrs[0] + " --peer-addr " + addrs[1]
 	const tooLarge = "exceeds the size limit"
 	for command, want := range map[string]string{
 		serve + " --config " + big:                                            tooLarge,

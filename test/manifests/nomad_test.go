@@ -149,7 +149,7 @@ func TestNomadApplication_HoldsLock_DoesNotLogLeaseID(t *testing.T) {
 	t.Parallel()
 	api := freeAddress(t)
 	p := startProcess(t, []string{"serve", "--data-dir", t.TempDir() + "/node", "--api-addr", api,
-		"--peer-addr", freeAddress(t), "--drain-timeout=0s"}, []string{})
+		"--peer-addr", freeAddress(t), "--cluster-state=new", "--drain-timeout=0s"}, []string{})
 	p.waitUntil("it is ready", func() bool { return getStatus(api, "/readyz") == 200 })
 	task := mustReadJob(t, nomadJobPath).child("job", "web").child("group", "web").child("task", "web")
 	// The loop runs once, so that its log is complete when the node has stopped.
