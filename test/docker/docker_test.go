@@ -407,7 +407,7 @@ func testScale(t *testing.T) {
 	if after := leader(); after != before {
 		t.Errorf("the leader with token %s lost its election when the sidecar was replaced: now %s", before, after)
 	}
-	if permit := p.mustCompose("run", "--rm", "--no-deps", "-T", "ready", "cat", "/secret/init-permit"); strings.Contains(permit, "Z") {
+	if permit := p.mustCompose("run", "--rm", "--no-deps", "-T", "ready", "head", "/secret/init-permit"); strings.Contains(permit, "Z") {
 		t.Errorf("the permit is still %s, so a lost volume would create another cluster", permit)
 	}
 }
