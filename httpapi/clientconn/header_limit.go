@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"os"
 	"sync/atomic"
 )
 
@@ -64,7 +65,7 @@ func LimitHeaderLines(s *http.Server) {
 
 // read reads from conn. It fails only if the server asks for more of a header that has too many lines already, because
 // until then the lines may belong to the body.
-func (l *headerLimiter) read(conn io.Reader, b []byte) (int, error) {
+func (l *headerLimiter) read(conn io.ReadCloser, b []byte) (int, error) {
 	// net/http reads a single byte to detect a disconnect, and may do so before it calls the handler.
 	if !l.enabled.Load() || len(b) == 1 || len(b) > httpReadBufferBytes {
 		return conn.Read(b)
@@ -73,6 +74,9 @@ func (l *headerLimiter) read(conn io.Reader, b []byte) (int, error) {
 		return 0, errTooManyHeaderLines
 	}
 	n, err := conn.Read(b[:min(len(b), maxReadAheadBytes)])
+	if l.inHeader.Load() && errors.Is(err, os.ErrDeadlineExceeded) {
+		_ = conn.Close() // net/http would parse half a line, and reject a valid request with 400
+	}
 	l.lines.Add(int64(bytes.Count(b[:n], []byte("\n"))))
 	return n, err
 }
