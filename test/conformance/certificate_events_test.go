@@ -111,6 +111,8 @@ func TestClient_CertificateOutsideValidity_RetriesUntilDeadline(t *testing.T) {
 
 // testLateRenewal gives one side an invalid certificate for longer than the TTL of the task "short".
 func testLateRenewal(t *testing.T, side string, invalidate func(*x509.Certificate)) {
+	// The lease must outlast the node's restart and a client's backoff, or the last error is a refused connection.
+	const restartTTL = 3 * ttl
 	n := startTLSNode(t)
 	files := n.ca.IssueClientCert(t, "app").WriteFiles(t)
 	renew := func(modifiers ...func(*x509.Certificate)) {
@@ -123,7 +125,7 @@ func testLateRenewal(t *testing.T, side string, invalidate func(*x509.Certificat
 	cli, programs, promote := n.startStandbys(t, files)
 	for _, p := range programs {
 		p.acquire("long", p.lockName("long"), longTTL)
-		p.acquire("short", p.lockName("short"), ttl)
+		p.acquire("short", p.lockName("short"), restartTTL)
 		n.startCompetitor(p, "short", p.lockName("short"), false)
 		p.send("lock", "waiter", p.lockName("long"), "-", longTTL)
 		n.awaitQueueLength(p.lockName("long"), 1)
