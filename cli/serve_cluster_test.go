@@ -52,12 +52,12 @@ func TestServe_BadClusterFlags_NamesFlag(t *testing.T) {
 }
 
 func TestServe_EmptyDataDir_CreatesClusterOnlyIfToldTo(t *testing.T) {
-	const refused, creates, awaitsInit, onlyJoins = "is refused", "creates a cluster", "waits for init", "only joins"
+	const rejected, creates, awaitsInit, onlyJoins = "is rejected", "creates a cluster", "waits for init", "only joins"
 	for args, want := range map[string]string{
-		"":                                 refused,
-		"--ephemeral":                      refused,
-		"--cluster-name web":               refused,
-		"--cluster-state init":             refused,
+		"":                                 rejected,
+		"--ephemeral":                      rejected,
+		"--cluster-name web":               rejected,
+		"--cluster-state init":             rejected,
 		"--cluster-state new":              creates,
 		"--cluster-state existing":         onlyJoins,
 		"--bootstrap-expect 1":             awaitsInit,
@@ -70,7 +70,7 @@ func TestServe_EmptyDataDir_CreatesClusterOnlyIfToldTo(t *testing.T) {
 		out, got := invoke(t, env, strings.Fields("serve "+args)...), creates
 		switch {
 		case out.code == ExitUsage && !out.served:
-			got = refused
+			got = rejected
 			mustContain(t, out.stderr, "`sidelock dev`", "--join", "--bootstrap-expect 1", "`sidelock init`")
 		case out.cfg.JoinOnly():
 			got = onlyJoins

@@ -141,7 +141,7 @@ func (m *Manager) Probe(init bool) probe.Report {
 // SetPermitExpiry implements raftnode.Node.SetPermitExpiry.
 func (m *Manager) SetPermitExpiry(at time.Time) { m.bootstrapper.SetPermitExpiry(at) }
 
-// HadPermitAt reports whether --init-permit-file may have permitted a bootstrap that ended at the given time.
+// HadPermitAt reports whether --init-permit-file may have permitted a bootstrap that completed at the given time.
 func (m *Manager) HadPermitAt(t time.Time) bool {
 	return m.bootstrapper.PermitExpiry().Add(2 * bootstrap.InitTTL).After(t) // the nodes pass the permission on
 }

@@ -18,7 +18,7 @@ import (
 
 // The shim is a copy of this program that stands between the supervisor and the command. As the command's parent and a
 // subreaper, it remains an ancestor of all that the command starts, whatever its session, group or environment. It
-// reports what wait(2) tells it over a socket. If that closes before the shim is dismissed, the supervisor has died, so
+// reports the results of wait(2) over a socket. If that closes before the shim is dismissed, the supervisor has died, so
 // it kills all its descendants and runs the [Cleanup].
 //
 // It has its own process group, so that a signal to the supervisor's job misses it. It stays in the supervisor's session,
