@@ -105,7 +105,7 @@ func TestUsage_ControlCharacters_AreEscaped(t *testing.T) {
 		out := invoke(t, c.env, c.args...)
 		mustContain(t, out.stderr, c.want)
 		mustNotContain(t, out.stderr, "\r", "\x1b")
-		if blamed := strings.Contains(out.stderr, "CR LF"); out.code != ExitUsage || blamed != strings.HasSuffix(c.want, `\r`) {
+		if blamed := strings.Contains(out.stderr, "CRLF"); out.code != ExitUsage || blamed != strings.HasSuffix(c.want, `\r`) {
 			t.Errorf("%q: exit code %d: %s", c.args, out.code, out.stderr)
 		}
 	}
