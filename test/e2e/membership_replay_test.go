@@ -5,6 +5,7 @@ package e2e_test
 import (
 	"bytes"
 	"fmt"
+	"maps"
 	"testing"
 
 	"github.com/hashicorp/raft"
@@ -34,8 +35,8 @@ func (r *logReplay) addViolation(format string, args ...any) {
 }
 
 // replayClusterLog waits for all members to catch up with the leader, kills all nodes, compares the members' logs,
-// and replays the committed entries.
-func replayClusterLog(t *testing.T, g *testcluster.Cluster) *logReplay {
+// and replays the committed entries. If collected is not empty, it must hold all entries that the members have compacted.
+func replayClusterLog(t *testing.T, g *testcluster.Cluster, collected map[uint64]*raft.Log) *logReplay {
 	t.Helper()
 	upTo := g.Leader().Get("/v1/cluster").Want(t, 200).Body.AppliedIndex
 	members := awaitMembersApplied(t, g, upTo)
@@ -43,7 +44,13 @@ func replayClusterLog(t *testing.T, g *testcluster.Cluster) *logReplay {
 		n.Kill()
 	}
 	r := &logReplay{replicas: len(members), granted: map[lease.Token]lease.Event{}, ended: map[lease.Token]lease.Event{}}
-	r.apply(t, r.longestLog(t, members, upTo), upTo)
+	log := r.longestLog(t, members, upTo)
+	if len(collected) > 0 {
+		r.compareLogs("the collected log", log, &diskLog{entries: collected})
+		maps.Copy(log.entries, collected)
+		log.first = 1
+	}
+	r.apply(t, log, upTo)
 	return r
 }
 

@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/sidelock/sidelock/test/support/testcluster"
 	"github.com/sidelock/sidelock/test/support/testenv"
 )
@@ -49,6 +51,8 @@ func (p *nodePool) pick(rng *mathrand.Rand) *testcluster.Node {
 
 // traffic is the client workload that runs while a test changes the cluster's membership.
 type traffic struct {
+	collectedEntries map[uint64]*raft.Log // see replayClusterLog
+
 	t                 *testing.T
 	h                 *clientHistory
 	pool              nodePool
@@ -208,7 +212,7 @@ func (tr *traffic) finish(g *testcluster.Cluster, what string) {
 		}
 		tr.checkSteady(g, s)
 	}
-	r := replayClusterLog(t, g)
+	r := replayClusterLog(t, g, tr.collectedEntries)
 	tr.checkAgainstLog(r)
 	handovers, _ := tr.h.handovers()
 	h := tr.h

@@ -82,6 +82,7 @@ func TestPreviousRelease_RollingUpgradeAndRollback_KeepsEverything(t *testing.T)
 	if f := firstFrameAfter(t, g.Nodes[0], oldEventID, keptName); f.Event != "state" {
 		t.Errorf("a watcher that resumes after an ID of level %d got %s, want the state", previousLevel, f)
 	}
+	tr.collectedEntries = u.replicated.entries // a long run compacts the logs
 	tr.finish(g, "an upgrade, a rollback, the upgrade again and the next feature level")
 	u.replicated.check()
 	u.checkOldReleaseIsRefused()
