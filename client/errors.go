@@ -77,6 +77,7 @@ type Error struct {
 
 	op, title string // used in the error message
 	endedAgo  time.Duration
+	permanent bool // this sidecar will never serve the request, although another one may
 }
 
 // errorCode returns the API error code of err, or "" if err is not an error response.

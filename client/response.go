@@ -74,15 +74,20 @@ func readErrorResponse(op string, resp *http.Response) error {
 	if err != nil {
 		return err
 	}
-	var p api.Problem
+	var p struct {
+		api.Problem
+		Retryable *bool `json:"retryable"` // nil if absent
+	}
 	if resp.StatusCode < 400 || mediaType(resp) != "application/problem+json" || json.Unmarshal(body, &p) != nil ||
 		p.Code == "" {
-		p = api.Problem{
+		p.Retryable = nil
+		p.Problem = api.Problem{
 			Title:  fmt.Sprintf("%d %s", resp.StatusCode, http.StatusText(resp.StatusCode)),
 			Detail: "response did not come from a sidecar",
 		}
 	}
-	e := errorFromProblem(op, p)
+	e := errorFromProblem(op, p.Problem)
+	e.permanent = resp.StatusCode == http.StatusServiceUnavailable && p.Retryable != nil && !*p.Retryable
 	seconds, _ := strconv.ParseUint(resp.Header.Get("Retry-After"), 10, 31) // zero if absent
 	e.Status = resp.StatusCode
 	e.RetryAfter = time.Duration(seconds) * time.Second
