@@ -30,14 +30,18 @@ var clientTests = map[string]string{
 // brokenAtLevel2 expects the old form of event IDs; see "Event IDs name the cluster" in CHANGELOG.md.
 const brokenAtLevel2 = "TestAPIPage_Streams_OutputMatches/Event_stream"
 
-// TestPreviousRelease_Clients_WorkWithNewNodes runs that release's own tests of its command line, its four clients and
+// TestPreviousRelease_Clients_WorkWithNewNodes runs each release's own tests of its command line, its four clients and
 // the examples of its documentation, with the nodes replaced by those of the working tree.
 func TestPreviousRelease_Clients_WorkWithNewNodes(t *testing.T) {
-	source := testcluster.Checkout(t, previousRelease)
+	forEachRelease(t, testOldClients)
+}
+
+func testOldClients(t *testing.T, from release) {
+	source := testcluster.Checkout(t, from.commit)
 	oldCLI := source.Build(t, nil)
 	// Responses may gain fields. That release's specification allows them, but its tests look for undocumented ones.
 	source.Run(t, nil, "sed", "-i", `s/\(part\["additionalProperties"\] =\) false/\1 true/`, "test/support/openapicheck/check.go")
-	for level := lease.FeatureLevel(previousLevel); level <= lease.NewestLevel(); level++ {
+	for level := from.level; level <= lease.NewestLevel(); level++ {
 		t.Run(fmt.Sprint("level ", level), func(t *testing.T) {
 			program := filepath.Join(t.TempDir(), "sidelock")
 			writeScript(t, program, fmt.Sprintf(oldCLINewNodes, buildAtLevel(t, level), oldCLI))
@@ -50,7 +54,7 @@ func TestPreviousRelease_Clients_WorkWithNewNodes(t *testing.T) {
 			}
 			for pkg, pattern := range clientTests {
 				args := []string{"test", "-count=1", "-v", "-tags=e2e,nomsgpack", pkg, "-run", pattern}
-				if level >= lease.Level2 {
+				if from.level < lease.Level2 && level >= lease.Level2 {
 					args = append(args, "-skip", brokenAtLevel2)
 				}
 				out := source.Run(t, []string{"TEST_BINARY=" + program, "TEST_NO_SKIP=1"}, "go", args...)

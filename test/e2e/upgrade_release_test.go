@@ -20,11 +20,18 @@ import (
 	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
-// The release from which the tests upgrade, and the highest feature level that it supports.
-const (
-	previousRelease = "10db2b50"
-	previousLevel   = 1
-)
+// release is a released commit, and the highest feature level that it supports.
+type release struct {
+	commit string
+	level  lease.FeatureLevel
+}
+
+// forEachRelease runs a subtest for each release from which a cluster can be upgraded.
+func forEachRelease(t *testing.T, test func(*testing.T, release)) {
+	for _, r := range []release{{"10db2b50", 1}, {"160a1127", 2}} {
+		t.Run(r.commit, func(t *testing.T) { test(t, r) })
+	}
+}
 
 // buildForUpgrade builds a release that takes snapshots often, and that reads the delay before a new feature level from
 // TEST_RAISE_AFTER. It borrows the two files that do this for the simulated next release.
@@ -46,6 +53,7 @@ func buildForUpgrade(t *testing.T, source testcluster.Source) string {
 type rollingUpgrade struct {
 	t          *testing.T
 	g          *testcluster.Cluster
+	from       release
 	old, next  string // the programs
 	kept       keptState
 	replicated *replicaChecker
@@ -53,9 +61,14 @@ type rollingUpgrade struct {
 }
 
 // TestPreviousRelease_RollingUpgradeAndRollback_KeepsEverything upgrades a cluster under load, rolls it back, upgrades
-// it again and lets its feature level rise.
+// it again and lets its feature level rise, if there is a newer one.
 func TestPreviousRelease_RollingUpgradeAndRollback_KeepsEverything(t *testing.T) {
-	u := startPreviousRelease(t)
+	forEachRelease(t, testRollingUpgrade)
+}
+
+func testRollingUpgrade(t *testing.T, from release) {
+	u := startRelease(t, from)
+	levelRises := from.level < lease.NewestLevel()
 	g := u.g
 	stopWatchers := u.startWatchers()
 	tr := startTraffic(t, g.Nodes...)
@@ -79,19 +92,24 @@ func TestPreviousRelease_RollingUpgradeAndRollback_KeepsEverything(t *testing.T)
 	u.awaitLevel(int(lease.NewestLevel()))
 	u.checkAllNodes(int(lease.NewestLevel()))
 	u.useOldCLI()
-	if f := firstFrameAfter(t, g.Nodes[0], oldEventID, keptName); f.Event != "state" {
-		t.Errorf("a watcher that resumes after an ID of level %d got %s, want the state", previousLevel, f)
+	if levelRises {
+		if f := firstFrameAfter(t, g.Nodes[0], oldEventID, keptName); f.Event != "state" {
+			t.Errorf("a watcher that resumes after an ID of level %d got %s, want the state", from.level, f)
+		}
 	}
 	tr.collectedEntries = u.replicated.entries // a long run compacts the logs
 	tr.finish(g, "an upgrade, a rollback, the upgrade again and the next feature level")
 	u.replicated.check()
-	u.checkOldReleaseIsRefused()
+	if levelRises {
+		u.checkOldReleaseIsRefused()
+	}
 }
 
-func startPreviousRelease(t *testing.T) *rollingUpgrade {
+func startRelease(t *testing.T, from release) *rollingUpgrade {
 	u := &rollingUpgrade{
 		t:          t,
-		old:        buildForUpgrade(t, testcluster.Checkout(t, previousRelease)),
+		from:       from,
+		old:        buildForUpgrade(t, testcluster.Checkout(t, from.commit)),
 		next:       buildForUpgrade(t, testcluster.WorkingTree(t)),
 		g:          testcluster.NewUnstarted(t, 3, "--drain-timeout", "200ms"),
 		replicated: newReplicaChecker(t),
@@ -112,7 +130,7 @@ func (u *rollingUpgrade) restartAll(program string, nodes ...*testcluster.Node) 
 	for _, n := range nodes {
 		u.replicated.stopAndCollect(u.g, n)
 		startWithRelease(u.t, u.g, n, program)
-		u.checkAllNodes(previousLevel)
+		u.checkAllNodes(int(u.from.level))
 	}
 }
 
