@@ -100,7 +100,7 @@ func (d *discovery) run(ctx context.Context) {
 // awaitLeaderChange blocks until ctx is done, wake is signaled, or this node finds or loses a leader.
 func (d *discovery) awaitLeaderChange(ctx context.Context, leaderless bool, wake <-chan struct{}) {
 	for {
-		changed := d.Peers.LeaderChange.Changed()
+		changed, resumed := d.Peers.LeaderChange.Changed(), d.Forwarder.PingsResumed()
 		delay := d.Forwarder.TimeUntilLeaderSearch()
 		if (delay <= 0) != leaderless {
 			return
@@ -114,6 +114,7 @@ func (d *discovery) awaitLeaderChange(ctx context.Context, leaderless bool, wake
 		case <-wake:
 			return
 		case <-changed:
+		case <-resumed:
 		case <-time.After(delay):
 		}
 	}

@@ -14,20 +14,33 @@ import (
 	"github.com/sidelock/sidelock/raftnode/peer"
 )
 
+const (
+	// fullPongTTL is how long the leader may send empty pongs after a full one. It expires between two pings, so that a node
+	// gets one full pong per IdlePingInterval in spite of jitter.
+	fullPongTTL = IdlePingInterval - PingInterval/2
+	// steadyPongTTL replaces fullPongTTL after a steady pong. It limits the age of the log indexes and of the quorum contact
+	// with which an idle proxy detects a rollback or a clone.
+	steadyPongTTL = 30 * time.Second
+	// pongsAfterCommand is the number of full pongs that follow a command at the normal rate, so that the proxy learns a log
+	// index that covers its own grants. The first one may precede the commit.
+	pongsAfterCommand = 2
+)
+
 // sentPong describes the last full pong on a connection.
 type sentPong struct {
 	sentAt   time.Time
+	steady   bool
 	outdated <-chan struct{} // closed when the view or a connection has changed
 }
 
-// isCurrent reports whether the pong is recent and still describes the cluster.
-func (p sentPong) isCurrent() bool {
-	select {
-	case <-p.outdated:
-		return false
-	default:
-		return time.Since(p.sentAt) < fullPongTTL
+// isLastPongCurrent reports whether the last full pong is recent and still describes the cluster. steady is what a new
+// pong would report.
+func (c *serverConn) isLastPongCurrent(steady bool) bool {
+	ttl := fullPongTTL
+	if steady && c.lastPong.steady && c.pongsOwed == 0 {
+		ttl = steadyPongTTL
 	}
+	return time.Since(c.lastPong.sentAt) < ttl && (steady || !c.lastPong.steady) && !isClosed(c.lastPong.outdated)
 }
 
 // decodePing returns the ping that a payload contains or repeats, or nil if that ping is malformed or missing.
@@ -81,12 +94,15 @@ func (c *serverConn) handlePing(payload []byte) ([]byte, error) {
 		c.wg.Go(func() { leading.SendCommitIndex(raft.ServerID(h.NodeID)) })
 	}
 	wantsProgress := len(payload) > 0 && v.HasMember(h.NodeID) // a member measures its staleness against the pong
-	if !wantsProgress && p.ViewVersion == v.Version && c.lastPong.isCurrent() {
+	survey, outdated := c.cache.proxySurvey(table, v)
+	steady := p.WantsSteady && survey.AllInContact
+	if !wantsProgress && p.ViewVersion == v.Version && c.isLastPongCurrent(steady) {
 		return nil, nil
 	}
-	survey, outdated := c.cache.proxySurvey(table, v)
-	c.lastPong = sentPong{sentAt: time.Now(), outdated: outdated}
+	c.lastPong = sentPong{sentAt: time.Now(), steady: steady, outdated: outdated}
+	c.pongsOwed = max(0, c.pongsOwed-1)
 	resp := pong{
+		Steady:             steady,
 		AppliedIndex:       c.Replica.LastCommandIndex(),
 		SinceQuorumContact: time.Since(at),
 		ViewDelta:          c.viewDeltaFor(p.ViewVersion, v),
@@ -141,13 +157,7 @@ func (c *pongCache) proxySurvey(table *clusterview.Table, v *clusterview.Cluster
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.selectViewLocked(v)
-	stale := time.Since(c.surveyedAt) >= proxySurveyTTL
-	select {
-	case <-c.surveyChanged:
-		stale = stale || !v.IsLarge()
-	default:
-	}
-	if stale {
+	if time.Since(c.surveyedAt) >= proxySurveyTTL || isClosed(c.surveyChanged) && !v.IsLarge() {
 		c.surveyedAt = time.Now()
 		c.surveyChanged = table.ViewOrConnChanged()
 		c.survey = table.SurveyProxies(v)
