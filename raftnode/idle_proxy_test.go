@@ -87,14 +87,17 @@ func TestIdleProxy_NodeFallsSilent_IsNoLongerReportedAsConnected(t *testing.T) {
 	})
 }
 
-// The proxies are the only witnesses if a single voter is restored from a backup.
-func TestIdleProxy_AfterGrant_LearnsLogIndexThatCoversIt(t *testing.T) {
+// The proxies are the only witnesses if all voters are restored from a backup.
+func TestIdleProxy_GrantThroughAnyNode_LearnsLogIndexThatCoversIt(t *testing.T) {
 	runLargeCluster(t, 4, func(tc *testCluster, proxies []*testHost, _ *peerTraffic) {
 		leader := tc.leader().runningNode()
-		tc.mustAcquire(proxies[0], lockCommand("a", "client", time.Hour, 1))
-		index := leader.replica.LastCommandIndex()
-		tc.eventually(2*forward.IdlePingInterval, "the proxy knows the index", func() bool {
-			return proxies[0].runningNode().peers.Get(leader.self.ID).Incarnation.CommitIndex >= index
-		})
+		for _, h := range tc.hosts {
+			tc.sleep(3 * time.Second)
+			tc.mustAcquire(h, lockCommand(h.name, h.name, time.Hour, 1))
+			index := leader.replica.LastCommandIndex()
+			tc.eventually(liveness.ContactTTL, "the proxy knows of the grant through "+h.name, func() bool {
+				return proxies[0].runningNode().peers.Get(leader.self.ID).Incarnation.CommitIndex >= index
+			})
+		}
 	})
 }

@@ -18,26 +18,24 @@ const (
 	// fullPongTTL is how long the leader may send empty pongs after a full one. It expires between two pings, so that a node
 	// gets one full pong per IdlePingInterval in spite of jitter.
 	fullPongTTL = IdlePingInterval - PingInterval/2
-	// steadyPongTTL replaces fullPongTTL after a steady pong. It limits the age of the log indexes and of the quorum contact
-	// with which an idle proxy detects a rollback or a clone.
+	// steadyPongTTL replaces fullPongTTL after a steady pong, while the log gains only renewals. Any other entry must reach the
+	// proxies as soon as usual, because they may be the only nodes that can expose a voter that is restored from a backup.
 	steadyPongTTL = 30 * time.Second
-	// pongsAfterCommand is the number of full pongs that follow a command at the normal rate, so that the proxy learns a log
-	// index that covers its own grants. The first one may precede the commit.
-	pongsAfterCommand = 2
 )
 
 // sentPong describes the last full pong on a connection.
 type sentPong struct {
-	sentAt   time.Time
-	steady   bool
-	outdated <-chan struct{} // closed when the view or a connection has changed
+	sentAt       time.Time
+	steady       bool
+	appliedIndex uint64
+	outdated     <-chan struct{} // closed when the view or a connection has changed
 }
 
 // isLastPongCurrent reports whether the last full pong is recent and still describes the cluster. steady is what a new
 // pong would report.
 func (c *serverConn) isLastPongCurrent(steady bool) bool {
 	ttl := fullPongTTL
-	if steady && c.lastPong.steady && c.pongsOwed == 0 {
+	if steady && c.lastPong.steady && c.lastPong.appliedIndex >= c.Replica.LastChangeIndex() {
 		ttl = steadyPongTTL
 	}
 	return time.Since(c.lastPong.sentAt) < ttl && (steady || !c.lastPong.steady) && !isClosed(c.lastPong.outdated)
@@ -99,11 +97,11 @@ func (c *serverConn) handlePing(payload []byte) ([]byte, error) {
 	if !wantsProgress && p.ViewVersion == v.Version && c.isLastPongCurrent(steady) {
 		return nil, nil
 	}
-	c.lastPong = sentPong{sentAt: time.Now(), steady: steady, outdated: outdated}
-	c.pongsOwed = max(0, c.pongsOwed-1)
+	c.lastPong = sentPong{sentAt: time.Now(), steady: steady, appliedIndex: c.Replica.LastCommandIndex(), outdated: outdated}
 	resp := pong{
+		AllowsIdle:         p.WantsSteady,
 		Steady:             steady,
-		AppliedIndex:       c.Replica.LastCommandIndex(),
+		AppliedIndex:       c.lastPong.appliedIndex,
 		SinceQuorumContact: time.Since(at),
 		ViewDelta:          c.viewDeltaFor(p.ViewVersion, v),
 		ViewVersion:        v.Version,
