@@ -197,8 +197,15 @@ func TestWithOnRetry_ManyLocksInOutage_IsRateLimited(t *testing.T) {
 }
 
 // A proxy rejects a local read in this way. Another address may belong to a member.
-func TestRetry_UnavailableButNotRetryable_TriesEachAddressOnce(t *testing.T) {
+func TestRetry_UnavailableButNotRetryable_IsRetriedOnlyWithSeveralAddresses(t *testing.T) {
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		r := startRead(background, s.newClient())
+		s.Expect("GET /v1/locks/nightly").Reject(503, "not_ready", `"retryable":false`)
+		s.ExpectNoRequest()
+		if <-r.done; errorCode(r.err) != "not_ready" {
+			t.Errorf("got %v, want the sidecar's error", r.err)
+		}
+
 		c, err := New("http://locks.example.com")
 		if err != nil {
 			t.Fatal(err)
@@ -206,18 +213,13 @@ func TestRetry_UnavailableButNotRetryable_TriesEachAddressOnce(t *testing.T) {
 		defer c.Close()
 		c.balancer.lookupHost = newTestBalancer("").lookupHost // three addresses
 		c.balancer.dialAddr = s.Dial
-		r := startRead(background, c)
+		r = startRead(background, c)
 		for range 3 {
 			s.Expect("GET /v1/locks/nightly").Reject(503, "not_ready", `"retryable":false`)
 		}
-		s.ExpectNoRequest()
-		select {
-		case <-r.done:
-		default:
-			t.Fatal("the client keeps retrying")
-		}
-		if errorCode(r.err) != "not_ready" {
-			t.Errorf("got %v, want the sidecar's error", r.err)
+		s.Expect("GET /v1/locks/nightly").Respond(200, `{"name":"nightly"}`)
+		if <-r.done; r.err != nil {
+			t.Errorf("after a member has responded: %v", r.err)
 		}
 	})
 }
