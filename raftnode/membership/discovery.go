@@ -205,7 +205,8 @@ func (d *discovery) startProbes(ctx context.Context, addrs []string,
 		cancel()
 	}()
 	if leaderless {
-		return d.probeAll(ctx, addrs), cancel
+		isOverloaded := func(addr string) bool { return d.PeerPort.CheckOverload(addr, peer.KindProbe) != nil }
+		return d.probeUnless(ctx, addrs, isOverloaded), cancel
 	}
 	return d.probeUnlessNameIsReachable(ctx, addrs), cancel
 }

@@ -53,13 +53,6 @@ func (m *Mux) Resolve(ctx context.Context, addr string) ([]string, error) {
 
 func (m *Mux) dialAddr(ctx context.Context, connectTimeout time.Duration, k ConnKind, addr, target string) (net.Conn, Hello,
 	error) {
-	var maxPause time.Duration
-	if m.cfg.MaxOverloadPause != nil {
-		maxPause = m.cfg.MaxOverloadPause()
-	}
-	if maxPause > 0 && m.overload.isPaused(addr, k) {
-		return nil, Hello{}, fmt.Errorf("peer %s is overloaded: %w", addr, errOverloaded)
-	}
 	dialedAt := time.Now()
 	connecting, cancel := ctx, context.CancelFunc(func() {})
 	if connectTimeout > 0 {
@@ -78,7 +71,7 @@ func (m *Mux) dialAddr(ctx context.Context, connectTimeout time.Duration, k Conn
 		m.setDialStatus(addr, k, status)
 	}
 	roundTrip := start.Sub(dialedAt) // the peer's kernel accepts a connection, however busy its process is
-	if maxPause > 0 {
+	if maxPause := m.maxOverloadPause(); maxPause > 0 {
 		m.overload.record(addr, k, elapsed-2*roundTrip, h.Backlog, maxPause)
 	}
 	return conn, h, err

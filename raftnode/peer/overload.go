@@ -1,7 +1,7 @@
 package peer
 
 import (
-	"errors"
+	"fmt"
 	"maps"
 	"math/rand/v2"
 	"sync"
@@ -15,13 +15,25 @@ const (
 	minBacklog    = 3
 	// overloadPauseFactor is the longest pause as a multiple of the time that the peer took.
 	overloadPauseFactor = 20
-	// overloadTTL is how long a peer then counts as overloaded. If the pauses ended with its first quick response, the crowd
-	// would overload it again.
+	// overloadTTL is how long a peer then counts as overloaded, unless its handshakes become quick again.
 	overloadTTL = 15 * time.Second
 )
 
-// errOverloaded is returned instead of a dial during a pause.
-var errOverloaded = errors.New("this node waits before it connects again")
+// CheckOverload returns an error while this node should not dial addr for a connection of kind k, because the peer there is
+// overloaded. Loops that keep dialing until they reach a leader call it before each dial. Dials themselves never wait.
+func (m *Mux) CheckOverload(addr string, k ConnKind) error {
+	if m.maxOverloadPause() > 0 && m.overload.isPaused(addr, k) {
+		return fmt.Errorf("peer %s is overloaded, so this node waits before it connects again", addr)
+	}
+	return nil
+}
+
+func (m *Mux) maxOverloadPause() time.Duration {
+	if m.cfg.MaxOverloadPause == nil {
+		return 0
+	}
+	return m.cfg.MaxOverloadPause()
+}
 
 // overloadedPeers keeps a crowd of proxies from starving a voter with their TLS handshakes. Each handshake with an overloaded
 // peer is followed by a random pause, in proportion to how slow the peer was. A timeout alone does not count, because a frozen
@@ -34,7 +46,7 @@ type overloadedPeers struct {
 
 type overloadedPeer struct {
 	seenAt time.Time
-	took   time.Duration // the slowest handshake that showed the overload
+	took   time.Duration // its slowest handshake, halved by each quick one, so that the crowd does not return at once
 	// A pause applies to one kind of connection, so that a slow probe does not delay the connection to the leader that it found.
 	pausedUntil map[ConnKind]time.Time
 }
@@ -63,8 +75,10 @@ func (o *overloadedPeers) record(addr string, k ConnKind, took time.Duration, ba
 			o.byAddr[addr] = p
 		}
 		p.seenAt, p.took = time.Now(), max(p.took, took)
+	} else if p != nil && took < slowHandshake {
+		p.took /= 2
 	}
-	if p != nil {
+	if p != nil && p.took >= slowHandshake {
 		p.pausedUntil[k] = time.Now().Add(rand.N(min(overloadPauseFactor*p.took, maxPause)))
 	}
 }

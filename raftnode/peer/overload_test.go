@@ -2,7 +2,6 @@ package peer
 
 import (
 	"context"
-	"errors"
 	"net"
 	"sync/atomic"
 	"testing"
@@ -45,7 +44,6 @@ func TestDial_SlowPeer_IsPausedOnlyIfOverloaded(t *testing.T) {
 					cfg.MaxOverloadPause = func() time.Duration { return c.maxPause }
 				})
 				b := openMux(t, n, "b", func(cfg *Config, _ *Identity) { cfg.Security = slowSecurity{delay: &delay} })
-				b.Handle(KindForward, echo)
 				a.Registry().SetEndpoint("id-b", Endpoint{Address: "b:5626"})
 				n.Delay("a", "b", c.oneWay)
 				n.Delay("b", "a", c.oneWay)
@@ -62,20 +60,24 @@ func TestDial_SlowPeer_IsPausedOnlyIfOverloaded(t *testing.T) {
 				delay.Store(int64(c.delay))
 				paused := false
 				for i := 0; i < 5 && !paused; i++ {
-					paused = errors.Is(dial(KindProbe), errOverloaded)
+					_ = dial(KindProbe) // a frozen peer times out
+					paused = a.CheckOverload("b:5626", KindProbe) != nil
 				}
 				if paused != c.wantPause {
 					t.Errorf("paused: %t, want %t", paused, c.wantPause)
 				}
-				if err := dial(KindForward); errors.Is(err, errOverloaded) {
+				if err := a.CheckOverload("b:5626", KindForward); err != nil {
 					t.Errorf("slow probes delayed another kind of connection: %v", err)
 				}
 				delay.Store(0)
-				time.Sleep(overloadTTL + time.Second)
-				for range 3 {
+				for range 2 {
+					time.Sleep(c.maxPause)
 					if err := dial(KindProbe); err != nil {
-						t.Errorf("after the peer has recovered: %v", err)
+						t.Fatal(err)
 					}
+				}
+				if err := a.CheckOverload("b:5626", KindProbe); err != nil {
+					t.Errorf("after two quick handshakes: %v", err)
 				}
 			})
 		})
