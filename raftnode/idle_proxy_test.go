@@ -11,14 +11,15 @@ import (
 
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/internal/forward"
+	"github.com/sidelock/sidelock/raftnode/locks"
 	"github.com/sidelock/sidelock/raftnode/membership/liveness"
 )
 
 // campaign opens a hold on the election "mail" through h.
-func (tc *testCluster) campaign(h *testHost) {
+func (tc *testCluster) campaign(h *testHost) locks.Hold {
 	c := lockCommand("mail", h.name, 15*time.Second, 1)
 	c.Kind = lease.KindElection
-	tc.mustOpenHold(h, c, -1)
+	return tc.mustOpenHold(h, c, -1)
 }
 
 func TestIdleProxy_Standbys_SendLittleAndWriteNothing(t *testing.T) {
@@ -71,6 +72,24 @@ func TestIdleProxy_LeaderFallsSilent_OnlyStandbysNoticeLater(t *testing.T) {
 				})
 			})
 		}
+	}
+}
+
+func TestIdleProxy_StandbyIsElected_NoticesSilentLeaderPromptly(t *testing.T) {
+	for phase := time.Duration(0); phase < time.Second; phase += forward.PingInterval * 5 / 4 {
+		t.Run(fmt.Sprint("after ", phase), func(t *testing.T) {
+			runLargeCluster(t, 4, func(tc *testCluster, proxies []*testHost, traffic *peerTraffic) {
+				first, standby := tc.campaign(tc.hosts[0]), tc.campaign(proxies[0])
+				tc.sleep(2*time.Second + phase)
+				first.Close(disconnectWhileHolding)
+				tc.awaitHoldState(standby, lease.ClaimHolding, time.Second, "the standby is elected")
+				tc.net.Partition(proxies[0].name, tc.leader().name)
+				conns := traffic.conns.Load()
+				tc.eventually(LANTiming.HeartbeatTimeout+20*time.Millisecond, "the proxy asks another member", func() bool {
+					return traffic.conns.Load() > conns
+				})
+			})
+		})
 	}
 }
 
