@@ -73,7 +73,6 @@ func (c *proxyCrowd) restart(nodes, serving []*testcluster.Node) (time.Duration,
 			n.Kill()
 		}
 	}
-	time.Sleep(3 * time.Second) // an outage, in which the remaining proxies start to search
 	start := time.Now()
 	for _, n := range nodes {
 		n.Start()
