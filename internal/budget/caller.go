@@ -27,9 +27,6 @@ const (
 // renewals must wait neither behind the key's requests, nor behind those for another key that has leaked its holds.
 func RenewerOf(keyName string) Caller { return Caller("@renewer:" + keyName) }
 
-// IsRenewer reports whether c is a result of [RenewerOf].
-func (c Caller) IsRenewer() bool { return strings.HasPrefix(string(c), "@renewer:") }
-
 // CallerAt returns the caller for a remote client of an API that requires no keys.
 func CallerAt(addr netip.Addr) Caller {
 	text := append(make([]byte, 0, 64), '@')

@@ -119,9 +119,6 @@ func initialConfiguration(p bootstrap.Promise) (first raft.Configuration) {
 var _ bootstrap.Prober = (*discovery)(nil)
 
 func (d *discovery) Probe(ctx context.Context, addr string, status bootstrap.Status) (bootstrap.Status, error) {
-	if err := d.PeerPort.CheckOverload(addr, peer.KindProbe); err != nil {
-		return bootstrap.Status{}, err
-	}
 	a := d.probeAddr(ctx, addr, status)
 	// An initial member may fail before its first connection within the cluster, and the leader must still describe it.
 	lists := func(p *bootstrap.Promise) bool { return p != nil && slices.Contains(p.NodeIDs, a.Hello.NodeID) }

@@ -100,7 +100,7 @@ func (d *discovery) run(ctx context.Context) {
 // awaitLeaderChange blocks until ctx is done, wake is signaled, or this node finds or loses a leader.
 func (d *discovery) awaitLeaderChange(ctx context.Context, leaderless bool, wake <-chan struct{}) {
 	for {
-		changed, resumed := d.Peers.LeaderChange.Changed(), d.Forwarder.PingsResumed()
+		changed := d.Peers.LeaderChange.Changed()
 		delay := d.Forwarder.TimeUntilLeaderSearch()
 		if (delay <= 0) != leaderless {
 			return
@@ -114,7 +114,6 @@ func (d *discovery) awaitLeaderChange(ctx context.Context, leaderless bool, wake
 		case <-wake:
 			return
 		case <-changed:
-		case <-resumed:
 		case <-time.After(delay):
 		}
 	}
@@ -205,8 +204,7 @@ func (d *discovery) startProbes(ctx context.Context, addrs []string,
 		cancel()
 	}()
 	if leaderless {
-		isOverloaded := func(addr string) bool { return d.PeerPort.CheckOverload(addr, peer.KindProbe) != nil }
-		return d.probeUnless(ctx, addrs, isOverloaded), cancel
+		return d.probeAll(ctx, addrs), cancel
 	}
 	return d.probeUnlessNameIsReachable(ctx, addrs), cancel
 }

@@ -10,13 +10,12 @@ import (
 	"github.com/sidelock/sidelock/raftnode/membership/clusterview"
 	"github.com/sidelock/sidelock/raftnode/membership/liveness"
 	"github.com/sidelock/sidelock/raftnode/membership/probe"
-	"github.com/sidelock/sidelock/raftnode/membership/splitbrain"
 )
 
 // All proxies lose the leader at the same moment, and each probe costs a TLS handshake. If hundreds of proxies probed
 // every address ten times a second, the voters would be too busy to elect a leader. This file limits when and what the
 // nodes of a large cluster probe. A cluster of up to clusterview.SmallClusterSize nodes searches at full speed,
-// except when it starts or a voter is overloaded.
+// except when it starts.
 
 const (
 	// searchBackoffPerNode is each node's share of the first backoff in a small cluster, so that all proxies together
@@ -28,11 +27,8 @@ const (
 	// maxUnknownJoinProbes limits how many --join addresses a node of a large cluster probes per round, among those
 	// that belong to no reachable node.
 	maxUnknownJoinProbes = 8
-	// overloadPausePerNode is each node's share of MaxOverloadPause. The proxies together then still contact an overloaded
-	// voter many times in a stability window, which keeps it from bootstrapping another cluster.
-	overloadPausePerNode = 100 * time.Millisecond
-	// maxOverloadPause stays well below the time after which a proxy gives up on silent members.
-	maxOverloadPause = splitbrain.UnresponsiveGracePeriod / 2
+	// maxViewlessSearchDelay limits the backoff of a proxy that does not know the size of its cluster.
+	maxViewlessSearchDelay = time.Second
 )
 
 // awaitSearchTurn delays the next probe round of a proxy that is searching for a leader, and counts the rounds of the
@@ -43,35 +39,25 @@ func (d *discovery) awaitSearchTurn(ctx context.Context) {
 		return
 	}
 	d.searchRound++
-	window := d.Forwarder.ReconnectWindow()
-	if window == 0 {
-		return
-	}
 	wait := func(delay time.Duration, wake <-chan struct{}) {
 		ctx, cancel := context.WithTimeout(ctx, delay)
 		defer cancel()
 		d.awaitLeaderChange(ctx, true, wake)
 	}
-	if hint, view := d.Peers.LeaderHint(), d.Peers.View(); hint != "" && view != nil && hint != view.LeaderID {
-		wait(d.Forwarder.DialTimeout(), nil) // the last round found a new leader, which is being dialed
-	}
-	busy, idleExtra := searchDelays(window, d.searchRound, rand.Float64())
-	if wait(busy, nil); !d.Forwarder.HasActiveClients() {
-		wait(idleExtra, d.Forwarder.RecentRequest())
-	}
-}
-
-// MaxOverloadPause implements [peer.Config.MaxOverloadPause]. Only proxies pause, because members and nodes that may
-// bootstrap a cluster depend on prompt contact with each other.
-func (m *Manager) MaxOverloadPause() time.Duration {
-	view := m.Peers.View()
+	window := d.Forwarder.ReconnectWindow()
 	switch {
-	case view != nil && !view.HasMember(m.Self.ID):
-		return min(time.Duration(len(view.Nodes))*overloadPausePerNode, maxOverloadPause)
-	case view == nil && (m.Self.Meta.ProxyOnly || m.Self.ClusterID() != "" && !m.Dir.Membership().IsMember()):
-		return maxOverloadPause // hundreds of others may be starting too
+	case window > 0:
+		if hint, view := d.Peers.LeaderHint(), d.Peers.View(); hint != "" && view != nil && hint != view.LeaderID {
+			wait(d.Forwarder.DialTimeout(), nil) // the last round found a new leader, which is being dialed
+		}
+		busy, idleExtra := searchDelays(window, d.searchRound, rand.Float64())
+		if wait(busy, nil); !d.Forwarder.HasActiveClients() {
+			wait(idleExtra, d.Forwarder.RecentRequest())
+		}
+	case d.Peers.View() == nil && d.Replica.Instance() == nil && d.Self.Joined.Load():
+		// The proxy has restarted during an outage, perhaps along with hundreds of others.
+		wait(rand.N(min(time.Duration(d.searchRound)*10*time.Millisecond, maxViewlessSearchDelay)), nil)
 	}
-	return 0
 }
 
 // searchBackoff returns the minimum delay after a probe round. The rounds of a search count from 1, and round is 0 while

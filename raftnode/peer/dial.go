@@ -53,7 +53,6 @@ func (m *Mux) Resolve(ctx context.Context, addr string) ([]string, error) {
 
 func (m *Mux) dialAddr(ctx context.Context, connectTimeout time.Duration, k ConnKind, addr, target string) (net.Conn, Hello,
 	error) {
-	dialedAt := time.Now()
 	connecting, cancel := ctx, context.CancelFunc(func() {})
 	if connectTimeout > 0 {
 		connecting, cancel = context.WithTimeout(ctx, connectTimeout)
@@ -66,13 +65,8 @@ func (m *Mux) dialAddr(ctx context.Context, connectTimeout time.Duration, k Conn
 	}
 	start := time.Now()
 	conn, h, err := m.clientHandshake(ctx, rawConn, k, addr, target, "")
-	elapsed := time.Since(start) - m.cfg.RTTAllowance
-	if status, known := dialStatusFromHandshake(err, elapsed); known {
+	if status, known := dialStatusFromHandshake(err, time.Since(start)-m.cfg.RTTAllowance); known {
 		m.setDialStatus(addr, k, status)
-	}
-	roundTrip := start.Sub(dialedAt) // the peer's kernel accepts a connection, however busy its process is
-	if maxPause := m.maxOverloadPause(); maxPause > 0 {
-		m.overload.record(addr, k, elapsed-2*roundTrip, h.Backlog, maxPause)
 	}
 	return conn, h, err
 }

@@ -53,8 +53,6 @@ type Hello struct {
 	LastSeenReceiverIncarnation Incarnation `json:"last_seen_receiver_incarnation,omitzero"`
 	// RelayName is the name of the node that relays this connection. It is empty for a direct connection.
 	RelayName string `json:"relay_name,omitempty"`
-	// Backlog is set only in a response. It is the number of other handshakes that the sender has in progress.
-	Backlog int `json:"backlog,omitempty"`
 	// HandshakeStartedAt is set by the receiver, on its own clock. It bounds the age of the hello's contents.
 	HandshakeStartedAt time.Time `json:"-"`
 }

@@ -59,11 +59,7 @@ type Config struct {
 	// WasAdmitted, if not nil, reports whether a Raft leader has admitted this process; see Mux.RejectRollbackReport.
 	// It must not block.
 	WasAdmitted func() bool
-	// MaxOverloadPause, if not nil, returns for how long this node may stop dialing a peer that responds slowly. It returns
-	// 0 if the node must always dial, and must not block.
-	MaxOverloadPause func() time.Duration
-
-	Security Security // defaults to PlaintextSecurity
+	Security    Security // defaults to PlaintextSecurity
 
 	// RTTAllowance is added to every timeout for a response from another node. See Mux.WithRTTAllowance.
 	RTTAllowance time.Duration
@@ -80,7 +76,6 @@ type Mux struct {
 	wg  sync.WaitGroup // the accept loop and every connection's goroutine
 
 	rejectionLogLimiter *loglimit.Limiter // by peer and code
-	overload            overloadedPeers
 
 	mu                sync.Mutex
 	handlers          map[ConnKind]func(net.Conn, Hello)
@@ -331,9 +326,6 @@ func (m *Mux) serverHandshake(c net.Conn) (net.Conn, Hello, func(net.Conn, Hello
 	}
 	hello := self.newHello(h.Kind, h.NodeID)
 	hello.LastSeenReceiverIncarnation = m.cfg.Registry.Get(h.NodeID).Incarnation
-	m.mu.Lock()
-	hello.Backlog = m.pendingHelloCount - 1
-	m.mu.Unlock()
 	if err := writeFrame(conn, helloResponse{OK: code == "", Code: code, Message: message, Hello: hello}); err != nil {
 		return nil, Hello{}, nil
 	}

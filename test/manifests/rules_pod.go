@@ -54,7 +54,7 @@ func checkSettings(m *manifest, f serverFacts, errorf reportFunc) {
 func checkProbes(w workload, errorf reportFunc) {
 	c := w.sidecar()
 	startup, readiness := "/readyz", "/readyz?stable=1"
-	if (w.isEphemeral() || !w.canBeMember()) && w.kind != "CronJob" {
+	if w.isEphemeral() && w.kind != "CronJob" {
 		startup += "?fail_open=1"
 		readiness += "&fail_open=1"
 	}

@@ -14,7 +14,7 @@ import (
 func TestPropose_Abandoned_IsNotSent(t *testing.T) {
 	local, remote := net.Pipe()
 	defer remote.Close()
-	c := &Conn{writer: newFrameWriter(local), pending: map[uint64]pendingRequest{}}
+	c := &Conn{writer: newFrameWriter(local), pending: map[uint64]func([]byte, error){}}
 	p := &replica.Proposal{Command: []byte("x"), OnResult: func(lease.Result, error) {}}
 	if err := p.Abandon(context.DeadlineExceeded); !errors.Is(err, replica.ErrNotApplied) {
 		t.Fatalf("Abandon = %v, want ErrNotApplied", err)

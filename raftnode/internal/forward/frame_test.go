@@ -105,7 +105,7 @@ func TestErrorFromFrame_PreservesNotApplied(t *testing.T) {
 func TestConn_Closed_PendingRequestsHaveUnknownOutcome(t *testing.T) {
 	for _, cause := range []error{io.EOF, replica.ErrNotLeader, replica.ErrClosing} {
 		local, remote := net.Pipe()
-		l := &Conn{client: newTestProxy(), writer: newFrameWriter(local), pending: map[uint64]pendingRequest{}}
+		l := &Conn{writer: newFrameWriter(local), pending: map[uint64]func([]byte, error){}}
 		l.wg.Go(l.writer.run)
 		got := make(chan error, 1)
 		if _, err := l.send(frameCommand, nil, func(_ []byte, err error) { got <- err }); err != nil {

@@ -37,31 +37,24 @@ type ProxySurvey struct {
 	listed             []*Node   // the members and the exceptional proxies
 	oldestOtherContact time.Time // the oldest last contact among the other proxies
 	othersConnected    bool
-
-	AllInContact bool // every node is connected, and every member responds to Raft
 }
 
-// idlePingAllowance is subtracted from the silence of connected proxies in a report. An idle proxy pings late on purpose, and
-// the report ages again on its receiver. Together, that would make the proxy look unreachable.
-const idlePingAllowance = liveness.MaxPingInterval * 3 / 4
-
-// SurveyProxies examines the leader's contact with the proxies in v. A proxy is exceptional if it is
+// SurveyProxies examines the leader's contact with the proxies in v. A proxy is exceptional if it is late, is
 // disconnected, or has restarted since v was built.
 func (t *Table) SurveyProxies(v *ClusterView) ProxySurvey {
-	survey := ProxySurvey{oldestOtherContact: time.Now(), othersConnected: true, AllInContact: true}
+	now := time.Now()
+	survey := ProxySurvey{oldestOtherContact: now, othersConnected: true}
 	exceptions := 0
 	for _, s := range v.Nodes {
-		r := t.Get(s.ID)
-		connected := r.IsConnected()
-		if s.ID != t.Self.ID && (!connected || s.Role != Proxy && r.SinceLastContact() >= liveness.ContactTTL) {
-			survey.AllInContact = false
-		}
 		if s.Role != Proxy {
 			survey.listed = append(survey.listed, s)
 			continue
 		}
+		r := t.Get(s.ID)
+		connected := r.IsConnected()
 		contact := r.ForwardConn.LastPing
-		if exceptions < maxListedProxies && (!connected || r.Incarnation.InstanceID != s.Incarnation.InstanceID) {
+		if exceptions < maxListedProxies &&
+			(!connected || now.Sub(contact) > liveness.MaxPingInterval || r.Incarnation.InstanceID != s.Incarnation.InstanceID) {
 			survey.listed = append(survey.listed, s)
 			exceptions = exceptions + 1
 			continue
@@ -78,9 +71,6 @@ func (t *Table) SurveyProxies(v *ClusterView) ProxySurvey {
 // peers reject a stale copy of its data directory.
 func (t *Table) BuildLivenessReport(survey ProxySurvey, own peer.Incarnation) LivenessReport {
 	report := LivenessReport{OtherProxies: Liveness{time.Since(survey.oldestOtherContact), survey.othersConnected}}
-	if survey.othersConnected {
-		report.OtherProxies.SinceContact = max(0, report.OtherProxies.SinceContact-idlePingAllowance)
-	}
 	for _, s := range survey.listed {
 		r := t.Get(s.ID)
 		if s.ID == t.Self.ID {
@@ -150,7 +140,7 @@ func (t *Table) RecordLeaderContact(sentAt time.Time, leader string) {
 
 // SinceContact returns the time since the last contact with a node. The leading argument is true if this node is the
 // Raft leader. The leader measures its contact with a proxy by the proxy's last ping. Other nodes rely on what the
-// leader reports, which for most proxies is an estimate.
+// leader reports, which for most proxies is an upper bound.
 func (t *Table) SinceContact(s Node, leading bool) time.Duration {
 	r := t.Get(s.ID)
 	switch {

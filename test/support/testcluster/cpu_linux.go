@@ -2,7 +2,6 @@ package testcluster
 
 import (
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
 
@@ -15,27 +14,6 @@ const cpuPeriodMicros = 100_000
 // LimitCPU moves the running process into a new cgroup that may use the given share of one core. A busy loop in that
 // cgroup uses up the quota, so that even a lightly loaded node is throttled in every period. It needs root.
 func (n *Node) LimitCPU(share float64) {
-	n.t.Helper()
-	addProcess := n.createCgroup(share)
-	addProcess(n.lastProcess().cmd.Process.Pid)
-	addProcess(startBackgroundProcess(n.t, "sh", os.DevNull, "-c", "while :; do :; done").cmd.Process.Pid)
-}
-
-// SetCPUQuota limits the processes that Start launches from now on to the given share of one core. It needs root.
-func (n *Node) SetCPUQuota(share float64) {
-	n.t.Helper()
-	addProcess := n.createCgroup(share)
-	n.startCommand = func(cmd *exec.Cmd) error {
-		err := startProcess(cmd)
-		if err == nil {
-			addProcess(cmd.Process.Pid)
-		}
-		return err
-	}
-}
-
-// createCgroup creates a cgroup that may use the given share of one core, and returns a function that adds a process to it.
-func (n *Node) createCgroup(share float64) (addProcess func(pid int)) {
 	n.t.Helper()
 	root, quotaFile := "/sys/fs/cgroup/cpu", "cpu.cfs_quota_us"
 	if _, err := os.Stat("/sys/fs/cgroup/cgroup.controllers"); err == nil { // cgroup v2
@@ -57,5 +35,7 @@ func (n *Node) createCgroup(share float64) (addProcess func(pid int)) {
 		}
 	}
 	write(quotaFile, int(share*cpuPeriodMicros))
-	return func(pid int) { write("cgroup.procs", pid) }
+	write("cgroup.procs", n.lastProcess().cmd.Process.Pid)
+	busyLoop := startBackgroundProcess(n.t, "sh", os.DevNull, "-c", "while :; do :; done")
+	write("cgroup.procs", busyLoop.cmd.Process.Pid)
 }
